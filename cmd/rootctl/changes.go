@@ -22,7 +22,8 @@ func newChanges(e *env) *cobra.Command {
 		Long: "changes lists the audit log: changes by operators, the console and front ends, joins of members, devices that were let in, and " +
 			"sign-ins that were refused. The cluster keeps them for the time of the setting keep_changes.\n\n" +
 			"With an ID, it shows the values before and after that change.\n\n" +
-			"If a command ended with an unknown outcome, this list shows whether its change was made.",
+			"If a command ended with an unknown outcome, this list shows whether its change was made. " +
+			"On a member that a restore has replaced, it lists the changes in that member's own state.",
 		Example: "  rootctl changes\n  rootctl changes --by \"token ci\" --since 7d\n  rootctl changes --what laptop\n" +
 			"  rootctl changes 3f9a1c2e77b0\n  rootctl changes --what 8a1b2c3d4e --limit 0 -o json",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -34,7 +35,7 @@ func newChanges(e *env) *cobra.Command {
 				return err
 			}
 			q.Limit = cmp.Or(int(min(limit, math.MaxInt32)), math.MaxInt32)
-			all, err := e.rootd().FindChanges(cmd.Context(), &q)
+			all, err := e.findChanges(cmd.Context(), &q)
 			return e.print(all, err, func() {
 				if len(all) == 0 {
 					e.note("no changes")
@@ -55,7 +56,7 @@ func newChanges(e *env) *cobra.Command {
 }
 
 func (e *env) findChange(ctx context.Context, id string) (*admin.ChangeRecord, error) {
-	found, err := e.rootd().FindChanges(ctx, &admin.ChangeQuery{ID: id, Limit: 1})
+	found, err := e.findChanges(ctx, &admin.ChangeQuery{ID: id, Limit: 1})
 	if err != nil {
 		return nil, err
 	}

@@ -18,10 +18,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
@@ -143,6 +145,9 @@ func run(ctx context.Context, e *env, args []string) int {
 	}
 	if usage {
 		return exitUsage
+	}
+	if errors.Is(err, restore.ErrNeedsOperator) {
+		return enroll.ExitNeedsOperator
 	}
 	return exitFailed
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/partner"
+	"github.com/rootd/rootd/cmd/internal/recovery"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -28,6 +29,11 @@ type initFrom struct {
 	dryRun  bool
 	force   bool
 	yes     bool
+	readmit bool
+
+	unattended    string   // identifies the settings of the rootd that runs this command
+	formerMembers []string // addresses
+	isDrill       bool
 }
 
 func (o *initFrom) flags(c *cobra.Command) {
@@ -40,18 +46,27 @@ func (o *initFrom) flags(c *cobra.Command) {
 	f.BoolVar(&o.dryRun, "dry-run", false, "with --from: read and check everything, show the plan, change nothing")
 	f.BoolVar(&o.force, "force", false, "with --from: restore even if the cluster is running; its members stop serving")
 	f.BoolVar(&o.yes, "yes", false, "with --from: skip the confirmation prompt")
+	f.BoolVar(&o.readmit, "readmit", false, "with --from: "+readmitUsage)
+	f.StringVar(&o.unattended, "unattended", "", "for rootd: refuse unless the evidence is clear; the value identifies its settings")
+	f.StringArrayVar(&o.formerMembers, "former-member", nil, "for rootd: also ask the member at this host:port")
+	f.BoolVar(&o.isDrill, "only-this-backup", false, "for a drill: read no other copy")
+	for _, name := range []string{"unattended", "former-member", "only-this-backup"} {
+		_ = f.MarkHidden(name) // it exists
+	}
 	c.MarkFlagsMutuallyExclusive("from", "planet")
 	c.MarkFlagsMutuallyExclusive("from", "world-id")
 }
 
 // given reports whether any flag other than --from is set.
 func (o *initFrom) given() bool {
-	return o.address != "" || o.ca != "" || o.unseal.given() || o.unseal.trustRoot != "" || o.source != sourceOptions{} || o.dryRun || o.force || o.yes
+	hasSecrets := o.ca != "" || o.unseal.given() || o.unseal.trustRoot != ""
+	return hasSecrets || o.address != "" || o.source != sourceOptions{} || o.dryRun || o.force || o.yes || o.readmit
 }
 
 // restored is the plan or the result of init --from.
 type restored struct {
 	planShown bool // before the question, so the result does not repeat it
+	sources   *recovery.Restore
 
 	*restore.Founding
 	beyondState
@@ -59,6 +74,16 @@ type restored struct {
 	Backups string   `json:"backups"`          // where they go from now on; "": they are off
 	Running bool     `json:"running"`
 	Join    string   `json:"join_token,omitempty"` // for the other machines
+}
+
+// lostMembers returns how many members the cluster had at last.
+func (r *restored) lostMembers() (n int) {
+	for _, m := range r.Others {
+		if !m.Former {
+			n++
+		}
+	}
+	return n
 }
 
 func initializeFrom(ctx context.Context, e *env, o initOptions) error {
@@ -93,6 +118,11 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		}
 		out.planShown = true
 	}
+	if o.from.unattended != "" {
+		if err := out.sources.Claim(ctx, out.Plan); err != nil {
+			return err
+		}
+	}
 	if _, err := archive.Found(); err != nil {
 		return err
 	}
@@ -123,10 +153,20 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 	}
 	line, out := e.newStatusLine(), new(restored)
 	defer line.done()
-	var state *fsm.State
+	out.sources = &recovery.Restore{
+		Source: source.forRecovery(o.from.path), Settings: o.from.unattended, Name: o.name, Address: o.from.address,
+	}
 	a := restore.ArchiveOptions{
-		Path: source.File, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now, Secrets: given,
-		Key: func(m *snapshot.Meta) (snapshot.Key, error) { line.done(); return e.unseal(m, &o.from.unseal) },
+		Search: o.from.search(source, out.sources),
+		Path:   source.File, Dir: e.dataDir, Name: o.name, Address: o.from.address, Endpoints: endpoints, Force: o.from.force, Now: e.now, Secrets: given,
+		Key: func(m *snapshot.Meta) (snapshot.Key, error) {
+			line.done()
+			key, err := e.unseal(m, &o.from.unseal)
+			if o.from.unseal.keyFile != "" {
+				out.sources.Key = &key
+			}
+			return key, err
+		},
 		Adjust: func(s *fsm.State) []fsm.Command {
 			out.beyondState = planBeyondState(s, o)
 			policy, commands := backup.Restored(s, o.noBackups)
@@ -136,10 +176,9 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 			if policy.On && policy.Store != nil {
 				out.Backups += " and " + policy.Store.Where
 			}
-			return append(commands, backup.NoteParent(s, !o.from.force)...)
+			return append(commands, out.sources.FirstCommands(s, !o.from.force)...)
 		},
 		Check: func(archive *snapshot.Archive, s *fsm.State) error {
-			state = s
 			if source.From != "" {
 				return nil // the origin was checked when this archive was made
 			}
@@ -169,32 +208,48 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 		return nil, nil, err
 	}
 	if !o.from.force {
-		if err := refuseSeenAlive(ctx, state, o.from.unseal.keyFile); err != nil {
+		if err := o.from.refuseSeenAlive(ctx, archive.Plan().Plan.Taken.State); err != nil {
 			return nil, nil, err
 		}
 	}
-	if out.Founding = archive.Plan(); source.From != "" {
+	out.Founding = archive.Plan()
+	source.Openings, source.Records = out.Plan.ComesBack, out.sources.Records
+	if source.From != "" {
 		out.Source = source
 	}
 	return archive, out, nil
 }
 
+// search returns where the restore looks for evidence.
+func (o *initFrom) search(source *sourced, sources *recovery.Restore) restore.Search {
+	s := restore.Search{Intent: o.source.intent(source), Addresses: o.formerMembers}
+	s.Readmit, s.Unattended = o.readmit, o.unattended != ""
+	if !o.isDrill {
+		s.Sources = sources
+	}
+	return s
+}
+
 // refuseSeenAlive refuses to replace a cluster that this machine cannot reach, but its partner can.
-func refuseSeenAlive(ctx context.Context, s *fsm.State, keyFile string) error {
-	if keyFile == "" {
+func (o *initFrom) refuseSeenAlive(ctx context.Context, s *fsm.State) error {
+	if o.unseal.keyFile == "" {
 		return nil
 	}
-	key, err := readArchiveKey(keyFile)
+	key, err := readArchiveKey(o.unseal.keyFile)
 	if err != nil {
 		return err
 	}
-	if name, alive := partner.SeesAlive(ctx, s, key.Identities()); alive {
-		return &userError{
-			what: fmt.Sprintf("the cluster is running: this machine does not reach it, but its second cluster %s does", name),
-			hint: "to try a restore without harm, use rootctl backup drill; --force replaces the cluster anyway",
-		}
+	name, alive := partner.SeesAlive(ctx, s, key.Identities())
+	if !alive {
+		return nil
 	}
-	return nil
+	refusal := &userError{what: fmt.Sprintf("the cluster is running: this machine does not reach it, but its second cluster %s does", name)}
+	if o.unattended != "" {
+		refusal.err = restore.ErrNeedsOperator
+	} else {
+		refusal.hint = "to try a restore without harm, use rootctl backup drill; --force replaces the cluster anyway"
+	}
+	return refusal
 }
 
 // startRestored starts the service, and makes a token for as many machines as the cluster has lost.
@@ -203,10 +258,10 @@ func (e *env) startRestored(ctx context.Context, d *datadir.Dir, out *restored) 
 		return err
 	}
 	out.Running = true
-	if len(out.Others) < 2 {
+	if out.lostMembers() < 2 {
 		return nil
 	}
-	t, err := e.createToken(ctx, admin.TokenRequest{Uses: len(out.Others) - 1, Note: "after the restore"})
+	t, err := e.createToken(ctx, admin.TokenRequest{Uses: out.lostMembers() - 1, Note: "after the restore"})
 	if err != nil {
 		e.note("warning: no token for the other machines: %v", err)
 		return nil
@@ -243,7 +298,7 @@ func (e *env) showFounding(f *restored) error {
 		}
 		if f.Join != "" {
 			e.printf("  2. more members:     this line serves %s, each with an empty data directory:\n\n  sudo rootctl join %s\n\n",
-				plural(len(f.Others)-1, "machine", "machines"), f.Join)
+				plural(f.lostMembers()-1, "machine", "machines"), f.Join)
 		} else {
 			e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
 		}
@@ -252,7 +307,7 @@ func (e *env) showFounding(f *restored) error {
 		} else {
 			e.printf("  3. turn backups on:  they are off; see rootctl backup set --help\n")
 		}
-		e.printPlanetStep(4, &f.Planet)
+		e.printRecoveryPlanetStep(4, &f.Planet)
 	})
 }
 
@@ -266,12 +321,12 @@ func (e *env) printFounding(f *restored) {
 	if m.Stale {
 		stale = ", not from the leader: the last changes may be missing"
 	}
-	label, from := "backup", fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale)
+	from := fmt.Sprintf("of %s, by %s (%s), index %s%s", stamp(m.Created), m.Member, m.Software, count(m.Index), stale)
 	if f.Source != nil {
-		label, from = "backup", f.Source.describe()
+		from = f.Source.describe()
 	}
 	e.fields(
-		label, from,
+		"backup", from,
 		"cluster", f.ClusterName+" "+f.Cluster+", epoch "+f.Epoch,
 		"root", f.Root,
 		"devices", count(f.Peers),
@@ -281,20 +336,7 @@ func (e *env) printFounding(f *restored) {
 		"planet", "world "+f.Planet.WorldID,
 		"signing key", key,
 	)
-	switch s := f.Source; {
-	case s == nil:
-		e.printf("! changes after %s are lost: a device that was shut out since then gets in again\n", exactStamp(m.Time))
-	case s.Moment == "":
-		e.printf("! the backup ends at %s: if a device was shut out after that, it gets in again\n", exactStamp(m.Time))
-	case len(s.Openings) == 0:
-		e.printf("! changes after %s are lost; nobody gets in who is out at the end of the backup\n", s.Moment)
-	default:
-		e.printf("! changes after %s are lost, and with them these are undone:\n", s.Moment)
-		e.printOpenings(s.Openings)
-	}
-	if f.Source != nil {
-		e.printRecordsDiff(f.Source.Records, listedRecords, "-o json lists up to 1,000")
-	}
+	e.printRecoveryPlan(f.Plan, f.sources)
 	e.printNotRestored(&f.beyondState)
 	e.printOthers(f.Others)
 }

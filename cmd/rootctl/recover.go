@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/recovery"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/restore"
@@ -21,6 +22,7 @@ type recoverOptions struct {
 	from    string
 	source  sourceOptions
 	salvage bool
+	readmit bool
 }
 
 func newRecover(e *env) *cobra.Command {
@@ -30,17 +32,20 @@ func newRecover(e *env) *cobra.Command {
 		Short: "Rebuild the cluster from this member",
 		Long: "Use recover when a cluster has lost its quorum permanently: too many members are gone, and the others have no leader. It makes this " +
 			"member the only one of the cluster, in a new epoch, with the state that it has.\n\n" +
-			"Stop rootd here first. Run recover on the member with the highest last index (--dry-run shows it): entries that this member does not have " +
-			"are lost. Entries at the end of its log that were never committed become part of the cluster.\n\n" +
-			"recover refuses while a quorum is alive, unless you use --force. If it is interrupted, run it again or start rootd. It keeps the old log. " +
-			"Members of the old epoch cannot come back with their old data: each needs an empty data directory and a new token.\n\n" +
+			"Stop rootd here first. recover asks the other members how far they have got, and refuses if one has got further. " +
+			"If a store or the second cluster has later changes than the log, it takes the state from there. " +
+			"Entries at the end of the log that were never committed become part of the cluster.\n\n" +
+			"recover refuses while a quorum is alive, unless you use --force. If it is interrupted, run it again or start rootd. " +
+			"It keeps the old log. The other members stop, and join again with an empty data directory and a new token. " +
+			"They keep their state: recover on such a member makes it the cluster again.\n\n" +
 			"If the log of this member is damaged, --from takes the state from a backup, and needs no key. " + sourceHelp + " " +
 			"Without any backup, --salvage continues with the part of the log before the damage.",
 		Example: "  rootctl recover --dry-run\n  rootctl recover --data-dir /var/lib/rootd\n  rootctl recover --from /var/lib/rootd/backups",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverMember(cmd.Context(), e, o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
-	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive; its members stop serving")
+	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive, or a member or a copy has later changes")
+	c.Flags().BoolVar(&o.readmit, "readmit", false, readmitUsage)
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().StringVar(&o.from, "from", "", "replace a damaged log with the state in this `BACKUP`")
 	c.Flags().BoolVar(&o.salvage, "salvage", false, "replace a damaged log with its intact part; later changes are lost")
@@ -53,56 +58,57 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	if o.from == "" && o.source != (sourceOptions{}) {
 		return usageError("--at, --history and the flags of a store need --from BACKUP")
 	}
-	d, err := datadir.Read(e.dataDir)
+	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {
 		return err
 	}
 	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now, Salvage: o.salvage, BackedUp: backup.Reached(ctx, d)}
-	m.Adjust = func(s *fsm.State) []fsm.Command { return backup.NoteParent(s, false) }
+	sources := &recovery.Restore{DataDir: e.dataDir}
+	m.Adjust = func(s *fsm.State) []fsm.Command { return sources.FirstCommands(s, false) }
 	if o.from != "" {
 		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source, new(keyOptions))
 		if err != nil {
 			return err
 		}
 		defer source.remove()
-		m.Archive = source.File
+		m.Archive, m.Search.Intent, sources.Source = source.File, o.source.intent(source), source.forRecovery(o.from)
 		if source.From != "" {
 			e.note("backup: %s", source.describe())
 		} else if _, err := e.verifySource(source, keyOptions{}); err != nil {
 			return err
 		}
 	}
-	plan, err := m.Plan(ctx)
-	if err != nil {
-		return err
+	m.Search.Sources, m.Search.Readmit = sources, o.readmit
+	var planShown bool
+	if !o.yes && !o.dryRun {
+		m.Confirm = func(plan *restore.Recovery) error {
+			planShown = true
+			e.printRecovery(plan, sources)
+			effect := "This removes all other members from the cluster."
+			if len(plan.Others) == 0 && plan.Damage != "" {
+				effect = "This replaces the damaged log."
+			}
+			return e.confirmTyped(effect, plan.ClusterName)
+		}
 	}
+	var r *restore.Recovery
 	if o.dryRun {
-		return e.showRecovery(plan)
+		r, err = m.Plan(ctx)
+	} else {
+		r, err = restore.FromMember(ctx, m)
 	}
-	if !o.yes {
-		e.printRecovery(plan)
-		effect := "This removes all other members from the cluster."
-		if len(plan.Others) == 0 {
-			effect = "This replaces the damaged log."
-		}
-		if err := e.confirmTyped(effect, plan.ClusterName); err != nil {
-			return err
-		}
-	}
-	done, err := restore.FromMember(ctx, m)
 	if err != nil {
 		return err
 	}
-	if o.yes && e.output != "json" {
-		e.printRecovery(done)
+	if !planShown && e.output != "json" {
+		e.printRecovery(r, sources)
 	}
-	return e.showRecovery(done)
+	return e.showRecovery(r)
 }
 
 func (e *env) showRecovery(r *restore.Recovery) error {
 	return e.print(r, nil, func() {
 		if !r.Done {
-			e.printRecovery(r)
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return
 		}
@@ -113,11 +119,11 @@ func (e *env) showRecovery(r *restore.Recovery) error {
 		e.printf("\n\nNext:\n")
 		e.printf("  1. start rootd:      systemctl start rootd, or rootd -data-dir %s\n", r.DataDir)
 		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, with an empty data directory\n")
-		e.printPlanetStep(3, &r.Planet)
+		e.printRecoveryPlanetStep(3, &r.Planet)
 	})
 }
 
-func (e *env) printRecovery(r *restore.Recovery) {
+func (e *env) printRecovery(r *restore.Recovery, sources *recovery.Restore) {
 	e.fields(
 		"cluster", r.ClusterName+" "+r.Cluster+", epoch "+r.Epoch,
 		"root", r.Root,
@@ -126,30 +132,18 @@ func (e *env) printRecovery(r *restore.Recovery) {
 		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), exactStamp(r.Time)),
 		"contents", r.Contents,
 	)
-	if r.Damage == "" {
-		e.printf("! entries that other members committed after index %s (%s) are lost\n", count(r.Last), exactStamp(r.Time))
-	} else {
+	if r.Damage != "" {
 		e.printf("! %s\n", r.Damage)
-		e.printf("! changes after %s are lost: if a device was shut out after that, it gets in again\n", exactStamp(r.Time))
 	}
+	e.printRecoveryPlan(r.Plan, sources)
 	if n := r.Last - r.Committed; n > 0 {
 		e.printf("! %s at the end of the log may never have been committed; the cluster keeps them\n", plural(int(n), "entry", "entries"))
 	}
 	e.printOthers(r.Others)
 }
 
-func (e *env) printOthers(all []restore.Other) {
-	if len(all) == 0 {
-		return
-	}
-	e.printf("\n")
-	for o, row := range rows(e, all, "REMOVED", "ID", "ADDRESS", "VOTER", "ANSWERS") {
-		row(o.Name, fmt.Sprint(o.ID), orDash(o.Address), yesNo(o.Voter), yesNo(o.Alive))
-	}
-}
-
-// printPlanetStep prints what the operator has to do for the clients.
-func (e *env) printPlanetStep(n int, p *restore.Planet) {
+// printRecoveryPlanetStep prints what the operator has to do for the clients.
+func (e *env) printRecoveryPlanetStep(n int, p *restore.Planet) {
 	switch {
 	case !p.Changes:
 		e.printf("  %d. nothing to do for devices: the planet does not change\n", n)

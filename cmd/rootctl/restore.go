@@ -37,10 +37,11 @@ func newRestore(e *env) *cobra.Command {
 		Long: "restore looks at this machine, shows its plan, asks, and does one of three things.\n\n" +
 			"On an empty machine, it makes the first member of a lost cluster, as rootctl init --from does. It needs BACKUP and its key.\n\n" +
 			"In a running cluster, it restores networks, settings and known devices; with --network, only that network. " +
-			"Devices that were shut out since then stay out, unless you add --readmit. " +
 			"Without BACKUP it takes the copy on this member.\n\n" +
 			"On a member that is left without a quorum, it makes that member the whole cluster, as rootctl recover does. " +
-			"It takes the state from the member's log, and from a backup only if the log is damaged.\n\n" + sourceHelp +
+			"It takes the state from the member's log, and from a backup if the log is damaged or the backup is later.\n\n" +
+			"Each plan names the state that it takes, what is newer elsewhere, and what is lost. What was ended later stays ended: " +
+			"devices (unless you add --readmit), people, tokens, invitations and a replaced CA.\n\n" + sourceHelp +
 			" To try a restore without any risk, use rootctl backup drill.",
 		Example: "  rootctl restore 203.0.113.4:9995 --recovery-key recovery.key\n  rootctl restore --network home --at \"5 minutes ago\"\n" +
 			"  rootctl restore s3://backups/alice --recovery-key recovery.key --history 5c1f09aa --dry-run",
@@ -55,7 +56,7 @@ func newRestore(e *env) *cobra.Command {
 // restoreUsages replace those that differ between the three commands.
 var restoreUsages = map[string]string{
 	"dry-run": "read and check everything, show the plan, change nothing",
-	"force":   "go on although the old cluster answers, a voter is down or an upgrade is under way",
+	"force":   "go on although the old cluster answers, a later state exists, a voter is down or an upgrade is under way",
 	"cluster": "name or ID of the cluster, if the store has several",
 	"key":     "the key that signs the planet, if the backup does not hold it",
 
@@ -152,25 +153,18 @@ func (r *restorer) onRunningSurvivor(ctx context.Context, args []string) error {
 }
 
 func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
-	d, err := datadir.Read(r.dataDir)
+	d, err := datadir.Inspect(r.dataDir)
 	if err != nil {
 		return backup.WithRestoreHint(err, r.dataDir)
 	}
-	member := restore.MemberOptions{Dir: r.dataDir, Force: true, Now: r.now, BackedUp: backup.Reached(ctx, d)}
-	_, err = member.Plan(ctx)
+	_, _, err = restore.ReadLog(d, backup.Reached(ctx, d))
 	_, damaged := errors.AsType[*replica.Damage](err)
 	switch {
-	case damaged && r.isSet("salvage"):
+	case damaged && (r.isSet("salvage") || len(args) == 0 && !datadir.HasBackups(r.dataDir)):
 		return r.delegate(r.survivor, "a stopped member", nil, "")
 	case damaged:
 		r.note("the log of this member is damaged: replacing it from the backup, as rootctl recover --from does")
 		return r.delegate(r.survivor, "a stopped member", nil, r.backupOrOwn(args))
-	case errors.Is(err, restore.ErrAlone):
-		return &userError{
-			what: "this member is the whole cluster and its log is intact, but rootd does not run",
-			hint: "start rootd; to go back to a backup, run this command again then. To replace this root with that of a backup, " +
-				"first move " + r.dataDir + " away",
-		}
 	case err != nil:
 		return err
 	case r.isSet("at") || r.isSet("history") || r.isSet("network"):
@@ -183,7 +177,15 @@ func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		r.note("warning: the state comes from its own log, not from %s; to restore that afterwards, run this command again when rootd runs", args[0])
 	}
-	return r.delegate(r.survivor, "a stopped member", nil, "")
+	err = r.delegate(r.survivor, "a stopped member", nil, "")
+	if errors.Is(err, restore.ErrAlone) {
+		return &userError{
+			what: "this member is the whole cluster and its log is intact, but rootd does not run",
+			hint: "start rootd; to go back to a backup, run this command again then. To replace this root with that of a backup, " +
+				"first move " + r.dataDir + " away",
+		}
+	}
+	return err
 }
 
 func (r *restorer) isSet(flag string) bool {

@@ -16,7 +16,7 @@ import (
 
 // member returns the data directory on this machine, or nil if there is none that this user can read.
 func (e *env) member() *datadir.Dir {
-	d, err := datadir.Read(e.dataDir)
+	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {
 		return nil
 	}

@@ -39,7 +39,8 @@ func newSnapshotSave(e *env) *cobra.Command {
 			"replaced only then, and only if it is a backup of the same cluster. You may interrupt save at any moment and run it again.\n\n" +
 			"The secrets are sealed to recipients (public keys of age: make a pair with age-keygen, and keep the secret key on another machine), or with a passphrase of at " +
 			fmt.Sprintf("least %d bytes. --no-secrets leaves them out: a new cluster cannot be made from such a backup alone.\n\n", snapshot.MinPassphrase) +
-			"Without a leader, --stale takes the state of this member, in which the last changes may be missing.",
+			"Without a leader, --stale takes the state of this member, in which the last changes may be missing. " +
+			"On a member that a restore has replaced, save takes the state from its data directory.",
 		Example: "  rootctl backup save /backup/alice.rootd -r age1qe...\n" +
 			"  rootctl backup save alice.rootd --passphrase-file /root/passphrase\n" +
 			"  rootctl backup save - -r age1qe... | ssh backup 'cat > alice.rootd && rootctl backup verify alice.rootd'",
@@ -76,7 +77,7 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	var secrets snapshot.Secrets
 	var dir *datadir.Dir
 	if !o.noSecrets {
-		if dir, err = datadir.Read(e.dataDir); err != nil {
+		if dir, err = datadir.Inspect(e.dataDir); err != nil {
 			return &userError{what: "cannot read the secrets", err: err, hint: cmp.Or(hintOf(err), "name the data directory with --data-dir, or leave the secrets out with --no-secrets")}
 		}
 		if secrets, err = o.secrets(dir); err != nil {
@@ -89,7 +90,12 @@ func snapshotSave(ctx context.Context, e *env, file string, o saveOptions) error
 	if own := e.member(); o.noSecrets && own != nil {
 		secrets.Identity = own.Identity // it signs the archive, and stays out of it
 	}
-	if err := e.saveFrom(ctx, e.rootd(), file, o.stale, dir, secrets, seal, out); err != nil {
+	if superseded := e.supersededMember(); superseded != nil {
+		err = e.saveSuperseded(ctx, superseded, secrets, seal, out)
+	} else {
+		err = e.saveFrom(ctx, e.rootd(), file, o.stale, dir, secrets, seal, out)
+	}
+	if err != nil {
 		return err
 	}
 	return out.print(e)
@@ -114,13 +120,32 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 			hint: "give --data-dir and --socket of the same rootd",
 		}
 	}
-	p := e.newProgress("saving", head.Bytes)
+	copyState := func(w io.Writer) error {
+		_, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{state}, make([]byte, 1<<18))
+		return err
+	}
+	if err := e.saveState(file, &savedState{meta, head.Bytes, copyState}, secrets, seal, out); err != nil {
+		return err
+	}
+	out.Seconds = time.Since(began).Seconds()
+	out.note(ctx, client)
+	return nil
+}
+
+// savedState is a state on its way into a file.
+type savedState struct {
+	meta  snapshot.Meta
+	bytes int64 // 0: unknown
+	write func(io.Writer) error
+}
+
+// saveState writes a state to a file or to standard output, and fills in out.
+func (e *env) saveState(file string, state *savedState, secrets snapshot.Secrets, seal snapshot.Seal, out *saved) (err error) {
+	meta, p := state.meta, e.newProgress("saving", state.bytes)
 	defer p.done()
 	write := func(to io.Writer) (*snapshot.Written, error) {
-		return snapshot.WriteAs(to, filepath.Base(file), meta, func(w io.Writer) error {
-			_, err := io.CopyBuffer(struct{ io.Writer }{io.MultiWriter(w, p)}, struct{ io.Reader }{state}, make([]byte, 1<<18))
-			return err
-		}, secrets, seal)
+		withProgress := func(w io.Writer) error { return state.write(io.MultiWriter(w, p)) }
+		return snapshot.WriteAs(to, filepath.Base(file), meta, withProgress, secrets, seal)
 	}
 	var written *snapshot.Written
 	switch {
@@ -134,10 +159,7 @@ func (e *env) saveFrom(ctx context.Context, client *admin.Client, file string, s
 	if err != nil {
 		return err
 	}
-	p.done()
-	out.Meta, out.Bytes, out.State, out.Seconds = written.Meta, written.Bytes, written.StateBytes, time.Since(began).Seconds()
-	out.Verified = file != "-"
-	out.note(ctx, client)
+	out.Meta, out.Bytes, out.State, out.Verified = written.Meta, written.Bytes, written.StateBytes, file != "-"
 	return nil
 }
 

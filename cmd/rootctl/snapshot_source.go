@@ -11,13 +11,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/partner"
-	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/recovery"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
@@ -104,6 +103,7 @@ type sourced struct {
 	skipped []error        // newer archives that could not be used
 	seenAs  netip.Addr     // this machine, by the other cluster
 	scratch string
+	loaded  recovery.Source // zero for an archive that the operator has named
 }
 
 func (s *sourced) remove() {
@@ -287,9 +287,6 @@ func (e *env) archiveForNewCluster(ctx context.Context, where string, o *sourceO
 		return e.secretsOf(a, keys)
 	}
 	m, err := e.load(ctx, q, line)
-	if err == nil && !q.At.IsZero() {
-		err = e.compareWithLatest(ctx, q, m, s)
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -298,7 +295,7 @@ func (e *env) archiveForNewCluster(ctx context.Context, where string, o *sourceO
 		return nil, err
 	}
 	line.done()
-	return s, e.writeMoment(s, m, q.At, seal, o.scratch)
+	return s, e.writeMoment(s, m, &q, seal, o.scratch)
 }
 
 // secretsOf opens the secrets of an archive that was read. Without an identity among them, it adds the one from a file.
@@ -333,34 +330,13 @@ func sealLike(m *snapshot.Meta, keys *keyOptions) (snapshot.Seal, error) {
 	return snapshot.Seal{}, nil
 }
 
-// compareWithLatest finds out who gets in by going back to a moment. It also gives the moment what must not go back.
-func (e *env) compareWithLatest(ctx context.Context, q backup.Request, m *backup.Moment, s *sourced) error {
-	q.At, q.Cluster, q.History = time.Time{}, m.Meta.Cluster.ID, m.History
-	q.Secrets = func(*snapshot.Archive) (snapshot.Secrets, error) { return m.Secrets, nil }
-	latest, err := backup.Load(ctx, q)
-	if gap, ok := errors.AsType[*backup.Gap](err); ok {
-		latest, err = gap.Moment, nil
-		s.Openings = []string{fmt.Sprintf("what was changed after %s is unknown: devices that were shut out since then regain access", backup.ExactTime(latest.State().Time))}
-	}
-	if err != nil {
-		return err
-	}
-	s.Openings = append(s.Openings, snapshot.NetworkOpenings(latest.State().Networks, m.State().Networks)...)
-	s.Openings = append(s.Openings, snapshot.AccessOpenings(&latest.State().Access, &m.State().Access)...)
-	if s.Records, err = records.RestoreInto(m.FSM, latest.State()); err != nil {
-		return err
-	}
-	s.Openings = append(s.Openings, s.Records.Openings...)
-	return nil
-}
-
 // archiveForRunningCluster returns an archive of the cluster of this member. It needs no key, because the member has the root's identity.
 // The keys are for a sealed archive on another machine.
 func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sourceOptions, keys *keyOptions) (*sourced, error) {
 	if s, err := e.singleArchive(ctx, where, o, keys); s != nil || err != nil {
 		return s, err
 	}
-	d, err := datadir.Read(e.dataDir)
+	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {
 		return nil, &userError{what: "only a member can read the changes in a backup", err: err, hint: "run this on a member, or name a full backup"}
 	}
@@ -382,7 +358,7 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 		return nil, err
 	}
 	s := &sourced{From: where}
-	return s, e.writeMoment(s, m, q.At, snapshot.Seal{}, o.scratch)
+	return s, e.writeMoment(s, m, &q, snapshot.Seal{}, o.scratch)
 }
 
 // holdsAnotherCluster is the error for a backup that is not of this member. Often rootd has made a new root on the replacement machine.
@@ -393,7 +369,7 @@ func (e *env) holdsAnotherCluster(what string) error {
 }
 
 // writeMoment makes the archive of a source.
-func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snapshot.Seal, scratch string) error {
+func (e *env) writeMoment(s *sourced, m *backup.Moment, q *backup.Request, seal snapshot.Seal, scratch string) error {
 	for _, err := range m.Skipped {
 		e.note("warning: an older full backup is used, because of %v", err)
 	}
@@ -403,8 +379,9 @@ func (e *env) writeMoment(s *sourced, m *backup.Moment, at time.Time, seal snaps
 	e.warnOfOrigin(m.Origin, m.Meta)
 	s.Archive, s.Changes, s.History, s.Histories, s.Origin = m.Archive, m.Changes, m.History, m.Histories, m.Origin
 	s.meta, s.state, s.skipped = m.Meta, m.State(), m.Skipped
-	if !at.IsZero() {
-		s.Moment = backup.ExactTime(at.UnixMilli())
+	s.loaded = recovery.Source{Place: q.Place, Archive: m.Meta, HasOthers: len(m.Histories) > 0}
+	if !q.At.IsZero() {
+		s.Moment = backup.ExactTime(q.At.UnixMilli())
 	}
 	return s.write(scratch, "archive.rootd", func(w io.Writer) error { return m.Write(w, seal) })
 }

@@ -134,6 +134,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	g.Go(m.onceServing(serving, m.fleet.Run))
 	g.Go(m.onceServing(serving, m.geo.Run))
 	g.Go(m.onceServing(serving, m.returns.Run))
+	g.Go(m.onceServing(serving, func(ctx context.Context) error { return m.returns.NoteRestoreSettings(ctx, m.cfg.Restore) }))
 	g.Go(m.onceServing(serving, m.webhooks.Run))
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"iter"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -144,8 +145,14 @@ func (a *Auditor) FindChanges(_ context.Context, q *admin.ChangeQuery) ([]admin.
 	pending := describeAudit(a.pending)
 	a.mu.Unlock()
 	slices.Reverse(pending)
-	logged := func(yield func(admin.ChangeRecord) bool) {
-		state := a.view.State()
+	found := append(q.Select(slices.Values(pending), a.now()), q.Select(ChangesOf(a.view.State(), q), a.now())...)
+	slices.SortStableFunc(found, func(a, b admin.ChangeRecord) int { return b.At.Compare(a.At) })
+	return q.Select(slices.Values(found), a.now()), nil
+}
+
+// ChangesOf yields the audit log of a state, the latest record first. Records that a query may select have their details.
+func ChangesOf(state *fsm.State, q *admin.ChangeQuery) iter.Seq[admin.ChangeRecord] {
+	return func(yield func(admin.ChangeRecord) bool) {
 		for r := range state.AuditRecords() {
 			described := describeAuditRecord(r)
 			if q.MaySelect(&described) {
@@ -156,9 +163,6 @@ func (a *Auditor) FindChanges(_ context.Context, q *admin.ChangeQuery) ([]admin.
 			}
 		}
 	}
-	found := append(q.Select(slices.Values(pending), a.now()), q.Select(logged, a.now())...)
-	slices.SortStableFunc(found, func(a, b admin.ChangeRecord) int { return b.At.Compare(a.At) })
-	return q.Select(slices.Values(found), a.now()), nil
 }
 
 // expire removes the records that are too old or too many. It runs at the leader.

@@ -70,10 +70,11 @@ func changeError(what string, r fsm.Response, err error) error {
 	case errors.Is(err, replica.ErrOutcomeUnknown):
 		return admin.Unknown(what, err)
 	case r.Err == nil, errors.Is(r.Err, fsm.ErrIncomplete), errors.Is(r.Err, fsm.ErrRepeated):
-		return &admin.Error{
-			Status: http.StatusServiceUnavailable, What: what, Why: err.Error() + "; this request changed nothing",
-			Hint: "try again when rootctl status shows a leader and no problem",
+		hint := "try again when rootctl status shows a leader and no problem"
+		if errors.Is(err, replica.ErrNotLeader) {
+			hint += "; " + noQuorumHint
 		}
+		return &admin.Error{Status: http.StatusServiceUnavailable, What: what, Why: err.Error() + "; this request changed nothing", Hint: hint}
 	}
 	return admin.Refuse(what, r.Err.Error(), "")
 }
@@ -111,6 +112,8 @@ func unavailable(what string, err error) error {
 func noQuorum(what string) error {
 	return &admin.Error{
 		Status: 503, What: what, Why: "no quorum: most of the voters are down or unreachable, and --force cannot help",
-		Hint: "start voters until most of them run; if they are lost permanently: rootctl recover, on the last survivor",
+		Hint: noQuorumHint,
 	}
 }
+
+const noQuorumHint = "start voters until most of them run; if they are lost permanently: rootctl recover, on the last survivor"

@@ -428,15 +428,15 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 		return g.Wait()
 	}
 	n := c.Network
-	var listeners [4]net.Listener
-	for i, service := range [...]mux.Proto{mux.RPC, mux.Join, mux.Admin, mux.Link} {
+	var listeners [5]net.Listener
+	for i, service := range [...]mux.Proto{mux.RPC, mux.Join, mux.Admin, mux.Link, mux.Progress} {
 		l, err := n.Mux.Listen(service)
 		if err != nil {
 			return err
 		}
 		listeners[i] = l
 	}
-	calls, joins, operators, streams := listeners[0], listeners[1], listeners[2], listeners[3]
+	calls, joins, operators, streams, restores := listeners[0], listeners[1], listeners[2], listeners[3], listeners[4]
 	admission, err := join.NewServer(join.ServerOptions{
 		Handler: c.JoinHandler, Features: func() (used, known uint16) { return c.self.view.State().Feature(), build.FeatureLevel },
 		Now: c.self.now, Logger: c.self.logger,
@@ -456,6 +456,7 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 	run(func(ctx context.Context) error {
 		return admin.NewServer(answers, c.self.logger).RunRemote(ctx, operators, c.OperatorAccess.caller)
 	})
+	run(func(ctx context.Context) error { return mux.Serve(ctx, restores, c.answerProgress) })
 	run(c.Calls.caller.Run)
 	run(renewer.Run)
 	run(func(ctx context.Context) error { return n.Link.Serve(ctx, streams) })

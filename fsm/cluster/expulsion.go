@@ -123,7 +123,7 @@ func (e *expulsion) end(err error) error {
 	if err := e.dir.SetSuperseded(err.Error(), time.Now()); err != nil {
 		e.logger.Error("cannot record the end of the epoch", "error", err)
 	}
-	return &Hinted{err, datadir.SupersededHint}
+	return &Hinted{err, datadir.SupersededAdvice}
 }
 
 // checkEpoch refuses a log whose epoch differs from that of the certificate.

@@ -78,8 +78,12 @@ func (c *Cluster) memberProblems(state *fsm.State) (all []problem.Problem) {
 	for i := range state.Members {
 		m := &state.Members[i]
 		if c.Readmission.lost.has(m.ID, state) {
+			advice := "rootctl member readmit " + m.Name
+			if c.Replica.Stats().LeaderID == "" { // that command needs a leader
+				advice = noLeaderForOtherHint
+			}
 			all = append(all, problem.MemberLogLost.Newf(m.Name,
-				"member %s has lost its log, and waits to start with an empty one: rootctl member readmit %[1]s", m.Name))
+				"member %s has lost its log, and waits to start with an empty one: %s", m.Name, advice))
 		}
 		all = slices.Concat(all, absenceProblems(state, m), endpointProblems(state, m), diskProblems(state, m, logBytes))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -101,16 +102,20 @@ func (l *lostLogs) repairOf(id table.MemberID, s *fsm.State) *datadir.Repair {
 	return l.all[id].repair
 }
 
-// noLeaderHint is for a member that cannot repair itself, because the others have no leader.
-const noLeaderHint = "start the other members; if they cannot elect a leader without this one, run rootctl recover on one of them; " +
-	"if none has an intact log: rootctl recover --from BACKUP"
+// noLeaderHint is for a member without a usable log while the others have no leader. Only a comparison shows which member has the latest
+// changes: the backups of this one may reach further than the logs of the others.
+const noLeaderHint = "start the other members; if they cannot elect a leader without this one, stop rootd here and run rootctl restore, " +
+	"which compares the members and names the one with the latest changes"
+
+// noLeaderForOtherHint is the same advice at one of the other members.
+const noLeaderForOtherHint = "start the voters that are down; if that gives no leader, stop rootd here and run rootctl restore"
 
 // waitReadmitted returns when this member may begin an empty log. repair is nil if the log has vanished. waiting reports to the service
 // manager.
 func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, repair *datadir.Repair, waiting func(string) error) error {
-	fault, hint := "its log is gone", fmt.Sprintf(readmitHint, s.name)
+	fault := "its log is gone"
 	if repair != nil {
-		fault, hint = "its log cannot be used ("+repair.Why+")", noLeaderHint
+		fault = "its log cannot be used (" + repair.Why + ")"
 	}
 	if s.calls == nil {
 		return &Hinted{fmt.Errorf("%s: %s, and without a cluster port no other member can be asked", dir.Path, fault), "set cluster.listen"}
@@ -119,13 +124,17 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, r
 	stop := startCaller(ctx, caller)
 	defer stop()
 	for logged := ""; ; {
-		why, ok := askReadmission(ctx, s.calls, caller, dir.Meta.Contacts, readmission{Repair: repair})
-		if ok {
+		refusal := askReadmission(ctx, s.calls, caller, dir.Meta.Contacts, readmission{Repair: repair})
+		if refusal == nil {
 			s.logger.Warn("this member begins with an empty log", "path", dir.RaftDir(), "reason", fault)
 			return nil
 		}
 		if err := s.calls.expulsion.check(); err != nil {
 			return err
+		}
+		why, hint := refusal.Error(), noLeaderHint
+		if repair == nil && !errors.Is(refusal, errNoLeaderAnswers) {
+			hint = fmt.Sprintf(readmitHint, s.name) // that command needs a leader
 		}
 		if why != logged {
 			s.logger.Error("this member waits to be readmitted", "path", dir.RaftDir(), "reason", fault, "error", why, "hint", hint)
@@ -140,9 +149,10 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, r
 	}
 }
 
-// askReadmission asks all other members, so that all of them report the log as gone. ok reports that this member may begin.
-func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, contacts []datadir.Contact, q readmission,
-) (why string, ok bool) {
+var errNoLeaderAnswers = errors.New("no leader answers")
+
+// askReadmission asks all other members, so that all of them report the log as gone. It returns nil if this member may begin.
+func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, contacts []datadir.Contact, q readmission) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*askEvery)
 	defer cancel()
 	errs := make([]error, len(contacts))
@@ -160,14 +170,14 @@ func askReadmission(ctx context.Context, calls *Calls, caller *rpc.Caller, conta
 	var silent []string
 	for i, err := range errs {
 		if err == nil {
-			return "", true
+			return nil
 		}
 		if e, refused := errors.AsType[*rpc.Error](err); refused && e.Code == rpc.CodeRefused {
-			return e.Text, false
+			return errors.New(e.Text)
 		}
 		silent = append(silent, contacts[i].Name)
 	}
-	return "no leader answers: asked " + strings.Join(silent, ", "), false
+	return fmt.Errorf("%w: asked %s", errNoLeaderAnswers, strings.Join(silent, ", "))
 }
 
 // voteless reports whether the leader has taken this member's vote. Then it does not matter that its log lacks entries.
@@ -285,7 +295,9 @@ func (r *Readmission) ReadmitMember(ctx context.Context, name string) (*admin.Me
 		return nil, err
 	}
 	if !r.log.WaitLeader(ctx) {
-		return nil, noQuorum(what)
+		refusal := &admin.Error{Status: http.StatusServiceUnavailable, What: what, Why: "no quorum: only a leader can take the vote of " + o.Name}
+		refusal.Hint = noLeaderForOtherHint
+		return nil, refusal
 	}
 	err = r.votes.change(ctx, changeReadmit, o.ID)
 	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Code == rpc.CodeRefused {

@@ -53,7 +53,10 @@ func (c *Cluster) openLog(ctx context.Context, o replica.Options) error {
 		repair = datadir.NewRepair(datadir.LogDamaged, damage.Error(), time.Now())
 		repair.Committed = damage.Committed
 	}
-	if err := waitReadmitted(ctx, c.self, dir, c.Network, repair, c.o.Waiting); err != nil {
+	stopAnswering := c.answerWithoutLog(ctx)
+	err = waitReadmitted(ctx, c.self, dir, c.Network, repair, c.o.Waiting)
+	stopAnswering()
+	if err != nil {
 		return err
 	}
 	if repair != nil {

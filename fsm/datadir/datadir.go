@@ -21,9 +21,9 @@
 //	web-server.json   0644  another program has TCP port 443, so rootd uses the port in this file
 //	join.json         0644  a join began here and has not finished; rootd does not create a root here
 //	restore.json      0644  the same for a restore from an archive
-//	restore-refused   0644  rootd has found the cluster of restore.from running, and does not try that restore again
+//	restore-refused   0644  restore.from needs the decision of an operator, so rootd does not try it again
 //	recover.json      0600  the plan of a recovery that has not finished; the next Open finishes it
-//	superseded.json   0644  the cluster was restored without this member, which must not serve again
+//	superseded.json   0644  the cluster was restored without this member, which keeps its state but must not serve
 //	has-log           0644  this member has had a log, so a start without one is not its first
 //	repair.json       0644  the last repair of this member: its cause, and how far it has come
 //	lock              0600  locked by the process that uses the directory; holds its process ID
@@ -192,6 +192,7 @@ type Dir struct {
 	Authority  *pki.Authority  // nil: not in this directory
 	Next       *pki.Authority  // replaces Authority during a rotation; nil: no rotation
 	Created    bool            // true if this call of Create made the directory
+	Superseded bool            // the cluster was restored without this member; only [Inspect] and [OpenToRecover] accept that
 	Warnings   []string        // for the operator, one sentence each; set by the caller
 
 	lock   *os.File  // nil after Read
@@ -236,8 +237,15 @@ func Fingerprint(world []byte) string {
 }
 
 // Open checks the directory, takes its lock and reads it. Close releases the lock.
-func Open(path string) (*Dir, error) {
-	if _, err := Read(path); err != nil { // a refusal must not touch the lock's file
+func Open(path string) (*Dir, error) { return openWith(path, Read) }
+
+// OpenToRecover is [Open], also for a member that was superseded. The result must not serve before [Dir.Recover].
+func OpenToRecover(path string) (*Dir, error) { return openWith(path, Inspect) }
+
+func openWith(path string, read func(string) (*Dir, error)) (*Dir, error) {
+	// A refusal must not touch the lock's file. An interrupted recovery may have replaced only some of the certificates.
+	_, err := read(path)
+	if interrupted := errors.Is(err, ErrBroken) && exists(filepath.Join(path, FileRecover)); err != nil && !interrupted {
 		return nil, err
 	}
 	l, err := acquire(path)
@@ -245,7 +253,7 @@ func Open(path string) (*Dir, error) {
 		return nil, err
 	}
 	giveAllToOwner(path)
-	d, err := open(path)
+	d, err := open(path, read)
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
 	}
@@ -257,14 +265,14 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-func open(path string) (*Dir, error) {
+func open(path string, read func(string) (*Dir, error)) (*Dir, error) {
 	if err := checkRaft(path); err != nil {
 		return nil, err
 	}
 	if err := finishRecovery(path); err != nil {
 		return nil, err
 	}
-	return Read(path) // again, under the lock
+	return read(path) // again, under the lock
 }
 
 // Close releases the lock.
@@ -383,6 +391,15 @@ func someOf(names []string) string {
 
 // Read checks the directory and reads it without a lock, while rootd may be running.
 func Read(path string) (*Dir, error) {
+	d, err := Inspect(path)
+	if err == nil && d.Superseded {
+		return nil, checkSuperseded(path)
+	}
+	return d, err
+}
+
+// Inspect is [Read], also for a member that was superseded. The result must not serve.
+func Inspect(path string) (*Dir, error) {
 	state, err := inspect(path)
 	switch {
 	case err != nil:
@@ -394,10 +411,7 @@ func Read(path string) (*Dir, error) {
 	case state != stateReady:
 		return nil, &Error{Path: path, Err: ErrMissing, Why: "there is no rootd data directory yet", Fix: "make one: rootctl init --data-dir " + path}
 	}
-	if err := checkSuperseded(path); err != nil {
-		return nil, err
-	}
-	d := &Dir{Path: path}
+	d := &Dir{Path: path, Superseded: checkSuperseded(path) != nil}
 	if d.Meta, err = readMeta(filepath.Join(path, FileMeta)); err != nil {
 		return nil, err
 	}

@@ -1,9 +1,7 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -141,12 +139,4 @@ func keep(dir string, r *Repair, name string) error {
 		return fmt.Errorf("keep the old %s: %w", name, err)
 	}
 	return SyncDir(dir)
-}
-
-// forgetRepair removes the record of a repair, after the log was replaced in another way.
-func forgetRepair(dir string) error {
-	if err := safefs.Remove(filepath.Join(dir, fileRepair)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove %s: %w", fileRepair, err)
-	}
-	return nil
 }

@@ -97,12 +97,20 @@ type superseded struct {
 	Why   string    `json:"why"`
 }
 
-// SetSuperseded records that the cluster was restored without this member. After that, Open and Read refuse the directory.
+// SetSuperseded records that the cluster was restored without this member. After that, Open and Read refuse the directory,
+// so that it never serves. Its state stays: see [Inspect].
 func (d *Dir) SetSuperseded(why string, now time.Time) error {
 	return writeJSON(put, d.Path, FileOver, superseded{Since: now.UTC().Truncate(time.Second), Why: why}, 0o644)
 }
 
+// IsSuperseded reports whether the cluster was restored without the member in a directory.
+func IsSuperseded(path string) bool { return errors.Is(checkSuperseded(path), ErrSuperseded) }
+
+// checkSuperseded returns an error if the member must not serve. A recovery that was interrupted has already replaced that epoch.
 func checkSuperseded(path string) error {
+	if exists(filepath.Join(path, FileRecover)) {
+		return nil
+	}
 	file := filepath.Join(path, FileOver)
 	b, err := safefs.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -114,12 +122,16 @@ func checkSuperseded(path string) error {
 	_ = json.Unmarshal(b, &o) // the file applies even if it is damaged
 	return &Error{
 		Path: path, Err: ErrSuperseded, Why: fmt.Sprintf("must not serve since %s: %s", o.Since.Format(time.RFC3339), o.Why),
-		Fix: SupersededHint,
+		Fix: SupersededAdvice,
 	}
 }
 
 // SupersededHint is the hint for a member of a cluster that was restored without it.
 const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a member: rootctl token create)"
+
+// SupersededAdvice is [SupersededHint], and what an operator can do with the state of that member.
+const SupersededAdvice = SupersededHint + ". The directory keeps its state, so first see whether it has changes that the cluster lacks: " +
+	"rootctl changes lists them, rootctl backup save FILE saves them, and rootctl recover makes this member the cluster again"
 
 // dirRaftNew is where a recovery makes the new log.
 const dirRaftNew = "raft.new"
@@ -129,6 +141,44 @@ type Recovery struct {
 	Chain  []byte    `json:"chain"`  // certificates of the member in the new epoch and of the authority (PEM)
 	Former []Contact `json:"former"` // the other members of the epoch that ends
 	Old    string    `json:"old"`    // the name of the directory that keeps the old log
+
+	// Authority is the CA with its key (PEM) if it takes the place of the member's. It has signed Chain.
+	Authority string `json:"authority,omitempty"`
+}
+
+// authority returns the CA that replaces the member's, and the bundle that trusts only this one.
+func (r *Recovery) authority() (*pki.Authority, *pki.Bundle, error) {
+	a, err := pki.ParseAuthority([]byte(r.Authority))
+	if err != nil {
+		return nil, nil, err
+	}
+	bundle, err := pki.NewBundle(a.Certificate())
+	return a, bundle, err
+}
+
+// replaceAuthority writes the CA of a recovery, if it has one.
+func (r *Recovery) replaceAuthority(path string) error {
+	if r.Authority == "" {
+		return nil
+	}
+	a, bundle, err := r.authority()
+	if err != nil {
+		return err
+	}
+	if err := removeIfExists(path, FileCANext); err != nil {
+		return err
+	}
+	if err := writePEM(put, path, FileCAKey, a); err != nil {
+		return err
+	}
+	return put(path, FileCA, bundle.PEM(), 0o644)
+}
+
+func removeIfExists(dir, name string) error {
+	if err := safefs.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove %s: %w", name, err)
+	}
+	return nil
 }
 
 // NewRaftDir returns an empty directory for the new log.
@@ -156,7 +206,13 @@ func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 	if err != nil {
 		return "", err
 	}
-	if err := checkKeys(d.Path, &d.Meta, pki.Keys{Credential: c, Bundle: d.Keys.Bundle}); err != nil {
+	keys := pki.Keys{Credential: c, Bundle: d.Keys.Bundle}
+	if r.Authority != "" {
+		if _, keys.Bundle, err = r.authority(); err != nil {
+			return "", err
+		}
+	}
+	if err := checkKeys(d.Path, &d.Meta, keys); err != nil {
 		return "", err
 	}
 	r.Old = DirRaft + ".old-" + before.String()
@@ -205,6 +261,9 @@ func finishRecovery(path string) error {
 			return err
 		}
 	}
+	if err := r.replaceAuthority(path); err != nil {
+		return err
+	}
 	if err := put(path, FileNode, r.Chain, 0o644); err != nil {
 		return err
 	}
@@ -216,11 +275,10 @@ func finishRecovery(path string) error {
 	if err := m.write(path); err != nil {
 		return err
 	}
-	if err := forgetRepair(path); err != nil {
-		return err
-	}
-	if err := safefs.Remove(file); err != nil {
-		return fmt.Errorf("remove %s: %w", FileRecover, err)
+	for _, name := range []string{fileRepair, FileOver, FileRecover} { // the plan last
+		if err := removeIfExists(path, name); err != nil {
+			return err
+		}
 	}
 	return SyncDir(path)
 }

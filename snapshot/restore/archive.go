@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check, Serves and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check, Serves, Search and the secrets are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -42,6 +42,7 @@ type ArchiveOptions struct {
 	Check func(*snapshot.Archive, *fsm.State) error
 	// Serves reports whether a root answers clients at an endpoint. It finds members whose cluster port is closed to this machine.
 	Serves func(context.Context, vl1.Identity, netip.AddrPort) bool
+	Search Search
 }
 
 // Founding describes the first member of a restored cluster: planned by [FromArchive], or written by [Archive.Found].
@@ -63,6 +64,7 @@ type Founding struct {
 	Contents    string         `json:"contents_hash"`
 	Duration    float64        `json:"read_seconds"` // to read and check the archive
 	Done        bool           `json:"done"`
+	Plan        *Plan          `json:"plan"`
 }
 
 // Archive is a verified archive from which a cluster can be restored.
@@ -88,14 +90,25 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	st := a.fsm.View().State()
-	if err := a.checkSecrets(st); err != nil {
+	if err := a.checkSecrets(a.fsm.View().State()); err != nil {
 		return nil, err
 	}
-	if o.Adjust != nil {
-		a.first = o.Adjust(st)
+	g := a.gathering(meta)
+	plan, err := g.plan(ctx)
+	if err != nil {
+		return nil, err
 	}
-	a.before = st.Cluster.Epoch
+	if plan.Refusal != nil {
+		return nil, plan.Refusal
+	}
+	if err := a.take(plan); err != nil {
+		return nil, err
+	}
+	if a.first, err = g.prepare(plan, o.Now(), o.Adjust); err != nil {
+		return nil, err
+	}
+	st := a.fsm.View().State()
+	a.before = g.latestEpoch()
 	a.self = member{id: uint16(st.NextMemberID()), name: o.Name, address: o.Address, endpoints: o.Endpoints}
 	if a.self.id == 0 {
 		return nil, errors.New("all 65,535 member IDs have been used")
@@ -105,15 +118,33 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 		return nil, err
 	}
 	a.plan = &Founding{
-		DataDir: o.Dir, Archive: meta, Cluster: hex.EncodeToString(st.Cluster.ID[:]), ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(),
-		Name: o.Name, Member: a.self.id, Address: o.Address, Epoch: a.before.String(), Peers: st.Peers, PlanetKey: a.secrets.PlanetKey != nil,
+		DataDir: o.Dir, Archive: plan.Taken.Content.Meta, Cluster: hex.EncodeToString(st.Cluster.ID[:]), ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(),
+		Name: o.Name, Member: a.self.id, Address: o.Address, Epoch: plan.Takes.Epoch, Peers: st.Peers, PlanetKey: a.secrets.PlanetKey != nil,
 		Planet: planetOf(st, raw, next), Contents: st.Contents().String(), Duration: took.Seconds(),
-		Others: a.probeOthers(ctx, st),
-	}
-	if err := refuseRunning(a.plan.Others, false, a.before); err != nil && !o.Force {
-		return nil, err
+		Others: g.evidence.Members, Plan: plan,
 	}
 	return a, ctx.Err()
+}
+
+// gathering begins the evidence with the archive that was read.
+func (a *Archive) gathering(meta *snapshot.Meta) *gathering {
+	g := &gathering{Search: a.o.Search, secrets: a.secrets, serves: a.o.Serves}
+	g.Force, g.OwnCA = g.Force || a.o.Force, g.OwnCA || a.o.Secrets.Authority != nil
+	g.evidence.Way = OnEmptyMachine
+	g.evidence.Source = Copy{
+		Where: a.o.Path, State: a.fsm.View().State(), Index: meta.Index, CA: a.secrets.Authority.Fingerprint().String(), CAIndex: meta.Index,
+		Content: &Content{FSM: a.fsm, Meta: meta, Secrets: a.secrets},
+	}
+	return g
+}
+
+// take continues with the state and the secrets that a plan has chosen.
+func (a *Archive) take(p *Plan) (err error) {
+	taken, s := p.Taken.Content, &a.secrets
+	a.fsm = taken.FSM
+	s.PlanetKey = cmp.Or(s.PlanetKey, taken.Secrets.PlanetKey)
+	s.Authority, err = p.authority(s.Authority, a.o.Now())
+	return err
 }
 
 // read reads the whole archive into a state machine. Without [ArchiveOptions.Key], it leaves the secrets sealed.

@@ -1,12 +1,8 @@
 package restore
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -14,139 +10,9 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 )
-
-// ErrAlive is wrapped by refusals to replace a cluster that has a quorum.
-var ErrAlive = errors.New("the cluster is running")
-
-// askLimit is how long a member may take to answer.
-const askLimit = 3 * time.Second
-
-// Other is a member of the old epoch that is not in the new one.
-type Other struct {
-	ID      uint16 `json:"id"`
-	Name    string `json:"name"`
-	Address string `json:"address"`
-	Voter   bool   `json:"voter"`
-	Alive   bool   `json:"alive"`           // it answered, with a certificate of the cluster or as the root
-	Epoch   string `json:"epoch,omitempty"` // of the cluster that it is in, if its cluster port answered
-}
-
-// others lists the members of a state except self, and connects to each to see whether it runs.
-func others(ctx context.Context, st *fsm.State, self uint16, ca pki.Fingerprint) []Other {
-	var all []Other
-	for _, m := range st.Members {
-		if uint16(m.ID) != self {
-			all = append(all, Other{ID: uint16(m.ID), Name: m.Name, Address: m.Address, Voter: isVoter(st, m.ID)})
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
-	defer cancel()
-	var wg sync.WaitGroup
-	for i := range all {
-		o := &all[i]
-		if o.Address == "" {
-			continue
-		}
-		wg.Go(func() {
-			c, _, err := mux.DialJoin(ctx, mux.DialTCP, o.Address, ca)
-			if c == nil {
-				return
-			}
-			if p, ok := mux.PeerOf(c); ok && err == nil {
-				o.Alive, o.Epoch = true, p.Epoch.String()
-			}
-			_ = c.Close()
-		})
-	}
-	wg.Wait()
-	return all
-}
-
-// probeOthers is [others], and also counts the members that answer only clients.
-func (a *Archive) probeOthers(ctx context.Context, st *fsm.State) []Other {
-	var serving sync.Map // by member ID
-	var wg sync.WaitGroup
-	if a.o.Serves != nil {
-		for at, id := range ownersOfEndpoints(st.Members) {
-			wg.Go(func() {
-				if a.o.Serves(ctx, st.Cluster.Root, at) {
-					serving.Store(uint16(id), true)
-				}
-			})
-		}
-	}
-	all := others(ctx, st, a.self.id, a.secrets.Authority.Fingerprint())
-	wg.Wait()
-	for i := range all {
-		if _, serves := serving.Load(all[i].ID); serves {
-			all[i].Alive = true
-		}
-	}
-	return all
-}
-
-// ownersOfEndpoints leaves out the endpoints that several members share: an answer there does not show which of them runs.
-func ownersOfEndpoints(members []fsm.Member) map[netip.AddrPort]table.MemberID {
-	owners := map[netip.AddrPort]table.MemberID{}
-	var shared []netip.AddrPort
-	for i := range members {
-		for _, at := range members[i].Endpoints {
-			if _, taken := owners[at]; taken {
-				shared = append(shared, at)
-			}
-			owners[at] = members[i].ID
-		}
-	}
-	for _, at := range shared {
-		delete(owners, at)
-	}
-	return owners
-}
-
-func isVoter(st *fsm.State, id table.MemberID) bool {
-	return slices.ContainsFunc(st.Voters.Servers, func(s fsm.Server) bool { return s.Voter && fsm.ServerMember(s.ID) == id })
-}
-
-// refuseRunning refuses to replace a cluster that has a quorum, or would have one with self.
-func refuseRunning(all []Other, self bool, epoch pki.Epoch) error {
-	voters, alive := 0, 0
-	var names []string
-	for _, o := range all {
-		if e, err := pki.ParseEpoch(o.Epoch); o.Alive && err == nil && e.Compare(epoch) > 0 {
-			return &datadir.Error{
-				Path: o.Name, Err: ErrAlive, Why: fmt.Sprintf("answers at %s with a newer epoch, %v: the cluster has already been restored", o.Address, e),
-				Fix: "join that cluster: rootctl token create there, then rootctl join here in an empty directory",
-			}
-		}
-		if o.Voter {
-			voters++
-			if o.Alive {
-				alive++
-			}
-		}
-		if o.Alive {
-			names = append(names, o.Name)
-		}
-	}
-	have := alive
-	if self {
-		voters++
-		have++
-	}
-	if alive == 0 || have < voters/2+1 {
-		return nil
-	}
-	hint := "to restore into it, run rootctl restore on a member; to try a restore, use rootctl backup drill; " +
-		"--force replaces the cluster anyway"
-	if self {
-		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
-	}
-	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running: %v answer, and %d of %d voters are a quorum", names, voters/2+1, voters), Fix: hint}
-}
 
 // contacts returns the addresses at which members of the old epoch may start again.
 func contacts(all []Other) []datadir.Contact {

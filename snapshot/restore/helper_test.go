@@ -30,6 +30,7 @@ type cluster struct {
 	t     testing.TB
 	dir   *datadir.Dir
 	index uint64
+	later time.Duration // than the clock, for the next entry
 }
 
 func endpoint(s string) []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort(s)} }
@@ -91,7 +92,7 @@ func (c *cluster) do(cmd fsm.Command) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	fsm.Stamp(b, time.Now().UnixMilli())
+	fsm.Stamp(b, time.Now().Add(c.later).UnixMilli())
 	c.index++
 	if r := c.Apply(&raft.Log{Index: c.index, Type: raft.LogCommand, Data: b}).(fsm.Response); r.Err != nil {
 		c.t.Fatal(r.Err)

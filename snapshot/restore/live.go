@@ -135,7 +135,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, err
 	}
-	if err := r.plan(nets); err != nil {
+	if err := r.plan(archived, nets); err != nil {
 		return nil, err
 	}
 	done := r.networks
@@ -181,16 +181,20 @@ func (l *Live) mayBegin(force bool) error {
 		return err
 	}
 	st := l.cluster.View().State()
-	var down []string
-	for _, v := range st.Voters.Servers {
-		if v.Voter && len(st.Voters.Servers) > 1 && !isUp(st, v.ID) {
-			down = append(down, st.ServerName(v.ID))
-		}
+	return Decide(liveEvidence(st, st, Intent{Force: force})).Refusal
+}
+
+// liveEvidence returns the evidence for a restore of a state into a running cluster, whose own state is the latest copy.
+func liveEvidence(archived, now *fsm.State, intent Intent) *Evidence {
+	intent.Moment = true
+	e := &Evidence{Way: IntoRunningCluster, Intent: intent}
+	e.Source = Copy{Where: "the backup", State: archived, Index: archived.Index}
+	e.Copies = []Copy{{Where: "the cluster", State: now, Index: now.Index}}
+	for _, v := range now.Voters.Servers {
+		alive := isUp(now, v.ID) || len(now.Voters.Servers) == 1
+		e.Members = append(e.Members, Other{Name: now.ServerName(v.ID), Address: v.Address, Voter: v.Voter, Alive: alive})
 	}
-	if len(down) == 0 || force {
-		return nil
-	}
-	return admin.Refuse(whatRestore, "voters are down: "+strings.Join(down, ", "), "start or remove them; with --force they get the restored state when they are back")
+	return e
 }
 
 func isUp(st *fsm.State, server string) bool {
@@ -317,7 +321,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	}
 	if n, _ := archived.Networks.Len(); n > 0 {
 		nets := archived.Networks.Only(func(vl2.NetworkID) bool { return true })
-		if err := u.plan(nets); err != nil {
+		if err := u.plan(archived, nets); err != nil {
 			return 0, err
 		}
 		if _, err := u.sendNetworks(admin.WithAttempt(ctx, nil), nets); err != nil {
@@ -335,22 +339,21 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	})
 }
 
-// plan computes what a restore of networks changes, by restoring them into a copy of the current state.
-func (u *upload) plan(archived *network.Set) error {
+// plan computes what a restore of some networks of a state changes, by restoring them into a copy of the current state.
+func (u *upload) plan(archived *fsm.State, chosen *network.Set) error {
 	const listed = 1000
 	now := u.cluster.View().State()
 	w := network.NewWriter(now.Networks)
-	if err := w.Restore(now.Index+1, now.Time, archived, u.readmit); err != nil {
+	if err := w.Restore(now.Index+1, now.Time, chosen, u.readmit); err != nil {
 		return admin.Refuse(whatRestore, err.Error(), "")
 	}
-	after := w.Set()
-	u.networks = &admin.NetworksRestoration{NetworksDiff: *snapshot.CompareNetworks(now.Networks, after, listed)}
-	u.networks.Openings = snapshot.NetworkOpenings(now.Networks, after)
-	for n := range archived.Networks() {
-		for d := range archived.Devices(n.ID) {
-			if is, ok := after.Device(n.ID, d.Address); d.Authorized && !(ok && is.Authorized) {
-				u.networks.StayOut++
-			}
+	source := *archived
+	source.Networks, source.Access = chosen, fsm.Access{} // the caller compares the access rules
+	p := Decide(liveEvidence(&source, now, Intent{Readmit: u.readmit}))
+	u.networks = &admin.NetworksRestoration{NetworksDiff: *snapshot.CompareNetworks(now.Networks, w.Set(), listed), Openings: p.ComesBack}
+	for _, ended := range p.StaysEnded {
+		if ended.Kind == KindDevice {
+			u.networks.StayOut++
 		}
 	}
 	return nil

@@ -6,13 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
+	"math"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
 )
 
@@ -23,6 +25,9 @@ type MemberOptions struct {
 	Now   func() time.Time
 	// Adjust returns commands with which the new epoch begins. It may be nil.
 	Adjust func(*fsm.State) []fsm.Command
+	Search Search
+	// Confirm gets the plan before [FromMember] writes anything, and may refuse it. It may be nil.
+	Confirm func(*Recovery) error
 
 	// The following are for a member whose log is damaged.
 
@@ -54,12 +59,14 @@ type Recovery struct {
 	Damage      string    `json:"damage,omitempty"`        // of the old log
 	Reached     uint64    `json:"reached_index,omitempty"` // the damaged log was committed at least up to here
 	Done        bool      `json:"done"`
-	Kept        string    `json:"old_log,omitempty"` // directory of the old log
+	Kept        string    `json:"old_log,omitempty"`    // directory of the old log
+	Superseded  bool      `json:"superseded,omitempty"` // the cluster was restored without this member
+	Plan        *Plan     `json:"plan"`
 }
 
 // Plan returns what FromMember will do. It changes nothing.
 func (o MemberOptions) Plan(ctx context.Context) (*Recovery, error) {
-	d, err := datadir.Read(o.Dir)
+	d, err := datadir.Inspect(o.Dir)
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +79,10 @@ func (o MemberOptions) Plan(ctx context.Context) (*Recovery, error) {
 
 // FromMember makes a stopped member the only member of the cluster, in its next epoch.
 func FromMember(ctx context.Context, o MemberOptions) (*Recovery, error) {
-	d, err := datadir.Open(o.Dir)
-	if err != nil {
+	d, err := datadir.OpenToRecover(o.Dir)
+	if errors.Is(err, datadir.ErrInUse) {
+		return nil, errRunning(o.Dir, err)
+	} else if err != nil {
 		return nil, err
 	}
 	r, err := o.recover(ctx, d)
@@ -92,7 +101,8 @@ type work struct {
 	fsm    *fsm.FSM
 	self   member
 	survey *replica.Survey
-	before pki.Epoch
+	before pki.Epoch       // the latest epoch of which there is evidence
+	first  []fsm.Command   // from Adjust
 	damage *replica.Damage // nil: the log is intact
 }
 
@@ -108,30 +118,32 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := w.checkState(d); err != nil {
+		return nil, err
+	}
+	g := o.gathering(d, w)
+	plan, err := g.plan(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if plan.Refusal != nil {
+		return nil, plan.Refusal
+	}
+	if taken := plan.Taken.Content; taken.FSM != w.fsm {
+		w.takeBackup(taken.FSM, taken.Meta.Term)
+	}
+	if w.self, err = memberOf(d, &g.evidence, plan.Taken.State); err != nil {
+		return nil, err
+	}
+	if w.first, err = g.prepare(plan, o.Now(), o.Adjust); err != nil {
+		return nil, err
+	}
 	st, s := w.fsm.View().State(), w.survey
-	m, ok := st.Member(table.MemberID(d.Meta.Member))
-	switch {
-	case st.Halted != "":
-		return refuse("has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
-	case !st.Cluster.Bootstrapped():
-		return refuse("has an empty log", "recover from another member, or from a backup: rootctl init --from; "+
-			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
-	case !ok:
-		return refuse("is not a member according to its log: it was removed, or has never caught up", "recover from another member, or from a backup: rootctl init --from")
-	case w.damage == nil && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
-		return nil, &datadir.Error{
-			Path: d.Path, Err: ErrAlone, Why: "is already the only member of its cluster", Fix: "start rootd: there is nothing to recover",
-		}
-	}
-	w.before = st.Cluster.Epoch
-	if own := d.Keys.Credential.Self().Epoch; own.Compare(w.before) > 0 { // the archive is from before an earlier recovery
-		w.before = own
-	}
-	w.self = member{id: uint16(m.ID), name: m.Name, address: cmp.Or(m.Address, loopbackAddress), endpoints: m.Endpoints}
+	w.before = g.latestEpoch()
 	w.plan = &Recovery{
-		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(), Name: m.Name, Member: uint16(m.ID),
-		Epoch: w.before.String(), Committed: s.Committed, Last: s.Last, Time: time.UnixMilli(st.Time).UTC(), Peers: st.Peers, Contents: st.Contents().String(),
-		Others: others(ctx, st, uint16(m.ID), d.Keys.Credential.Self().CA),
+		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(),
+		Name: w.self.name, Member: w.self.id, Epoch: g.evidence.Self.Epoch.String(), Committed: s.Committed, Last: s.Last, Time: plan.Takes.Time,
+		Peers: st.Peers, Contents: st.Contents().String(), Others: g.evidence.Members, Superseded: d.Superseded, Plan: plan,
 	}
 	if w.damage != nil {
 		w.plan.Damage, w.plan.Reached = w.damage.Error(), w.damage.Committed
@@ -142,16 +154,63 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	}
 	w.plan.Planet = planetOf(st, nil, next)
 	w.plan.Planet.Signed = next != nil && next.Changed() && d.SigningKey != nil
-	if i := slices.IndexFunc(w.plan.Others, func(m Other) bool { return m.Alive }); i >= 0 && w.damage != nil && !o.Force {
-		return w, &datadir.Error{
-			Path: w.plan.Others[i].Name, Err: ErrAlive, Why: "answers, and may have changes that this damaged member has lost",
-			Fix: "start rootd here, which repairs itself; if the others cannot elect a leader, run rootctl recover on one of them",
-		}
-	}
-	if err := refuseRunning(w.plan.Others, isVoter(st, m.ID), w.before); err != nil && !o.Force {
-		return w, err
-	}
 	return w, ctx.Err()
+}
+
+// checkState refuses a state that cannot be recovered, or need not be.
+func (w *work) checkState(d *datadir.Dir) error {
+	refuse := func(kind error, why, hint string) error {
+		return &datadir.Error{Path: d.Path, Err: kind, Why: why, Fix: hint}
+	}
+	st := w.fsm.View().State()
+	_, isMember := st.Member(table.MemberID(d.Meta.Member))
+	switch {
+	case st.Halted != "":
+		return refuse(fs.ErrInvalid, "has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
+	case !st.Cluster.Bootstrapped():
+		return refuse(fs.ErrInvalid, "has an empty log", "recover from another member, or from a backup: rootctl init --from; "+
+			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
+	case isMember && w.damage == nil && !d.Superseded && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
+		return refuse(ErrAlone, "is already the only member of its cluster", "start rootd: there is nothing to recover")
+	}
+	return nil
+}
+
+// memberOf returns the member of a directory as it begins the new epoch. A backup may be from before it has joined.
+func memberOf(d *datadir.Dir, e *Evidence, taken *fsm.State) (member, error) {
+	id := table.MemberID(d.Meta.Member)
+	self := member{id: uint16(id), name: d.Meta.Name, address: cmp.Or(d.Meta.Address, loopbackAddress), endpoints: d.Meta.Endpoints}
+	m, isMember := taken.Member(id)
+	isAnother := isMember && m.KeyHash != fsm.KeyHash{} && m.KeyHash != d.Keys.Credential.Self().KeyHash
+	switch {
+	case taken.IsRemoved(id), isAnother, !isMember && len(self.endpoints) == 0:
+		return self, &datadir.Error{
+			Path: d.Path, Err: fs.ErrInvalid, Why: "is not a member according to " + e.Source.Where + " or a later copy: it was removed, or joined later",
+			Fix: "recover another member, or run on an empty machine: rootctl restore BACKUP --recovery-key FILE",
+		}
+	case isMember:
+		self.name, self.address, self.endpoints = m.Name, cmp.Or(m.Address, loopbackAddress), m.Endpoints
+	}
+	return self, nil
+}
+
+// gathering begins the evidence with the state that was read, and the members that the directory remembers.
+func (o MemberOptions) gathering(d *datadir.Dir, w *work) *gathering {
+	st, self := w.fsm.View().State(), d.Keys.Credential.Self()
+	g := &gathering{Search: o.Search, self: d, address: d.Meta.Address}
+	g.secrets = snapshot.Secrets{Identity: d.Identity, Authority: d.Authority, PlanetKey: d.SigningKey}
+	g.Force, g.File = g.Force || o.Force, g.File || o.Salvage
+	g.evidence.Way = OnStoppedMember
+	g.evidence.Self = Self{Epoch: self.Epoch, Damaged: w.damage != nil, Superseded: d.Superseded}
+	g.evidence.Source = Copy{
+		Where: cmp.Or(o.Archive, "the log of "+d.Meta.Name), State: st, Index: w.survey.Last, Content: &Content{FSM: w.fsm, Secrets: g.secrets},
+		CA: d.Authority.Fingerprint().String(), CAIndex: math.MaxUint64, // a rotation needs all members, so no copy has a later CA
+	}
+	g.rosters = []roster{{self.Epoch, cluster.RosterOfContacts(d.Meta.Contacts)}, {Roster: cluster.RosterOfContacts(d.Meta.Former)}}
+	if len(d.Meta.Contacts) == 0 {
+		g.rosters = g.rosters[1:]
+	}
+	return g
 }
 
 func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, error) {
@@ -159,17 +218,19 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 	if err != nil {
 		return nil, err
 	}
+	if o.Confirm != nil {
+		if err := o.Confirm(w.plan); err != nil {
+			return nil, err
+		}
+	}
 	now, st := o.Now(), w.fsm.View().State()
 	next := w.before.Next(now)
 	self := d.Keys.Credential.Self()
-	_, chain, err := w.self.sign(d.Authority, next, d.Keys.Credential.Key(), now)
+	files, err := w.certificates(d, next, now)
 	if err != nil {
 		return nil, err
 	}
-	commands := []fsm.Command{w.self.epoch(next, self.KeyHash)}
-	if o.Adjust != nil {
-		commands = append(commands, o.Adjust(st)...)
-	}
+	commands := append([]fsm.Command{w.self.epoch(next, self.KeyHash)}, w.first...)
 	raw, _, err := w.self.planet(st, d.SigningKey, now)
 	if err != nil {
 		return nil, err
@@ -189,9 +250,27 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	p := w.plan
-	if p.Kept, err = d.Recover(datadir.Recovery{Chain: chain, Former: contacts(p.Others)}, w.before); err != nil {
+	if p.Kept, err = d.Recover(files, self.Epoch); err != nil {
 		return nil, err
 	}
 	p.Next, p.Done = next.String(), true
 	return p, nil
+}
+
+// certificates returns the certificate of the new epoch, the CA if it changes, and the members to notify.
+func (w *work) certificates(d *datadir.Dir, next pki.Epoch, now time.Time) (r datadir.Recovery, err error) {
+	ca, err := w.plan.Plan.authority(d.Authority, now)
+	if err != nil {
+		return r, err
+	}
+	if ca != d.Authority {
+		text, err := ca.PEM()
+		if err != nil {
+			return r, err
+		}
+		r.Authority = string(text)
+	}
+	r.Former = contacts(w.plan.Others)
+	_, r.Chain, err = w.self.sign(ca, next, d.Keys.Credential.Key(), now)
+	return r, err
 }

@@ -21,7 +21,7 @@ func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, er
 	replaces := o.Archive != "" || o.Salvage
 	switch {
 	case errors.Is(err, replica.ErrInUse):
-		return refuse("is in use by a running rootd", "stop rootd, then run this command again")
+		return nil, errRunning(d.Path, fs.ErrInvalid)
 	case err != nil:
 		return nil, err
 	case w.damage == nil && replaces:
@@ -34,11 +34,19 @@ func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, er
 		w.survey, err = replica.Salvage(replica.Options{Dir: d.RaftDir(), FSM: w.fsm})
 		return w, err
 	}
+	from := "BACKUP"
+	if datadir.HasBackups(d.Path) {
+		from = filepath.Join(d.Path, datadir.DirBackups)
+	}
 	return nil, &datadir.Error{
 		Path: d.Path, Err: w.damage, Why: "cannot be recovered from its log: " + w.damage.Error(),
-		Fix: "recover another member, or take the state from a backup: rootctl recover --from " + filepath.Join(d.Path, datadir.DirBackups) +
+		Fix: "recover another member, or take the state from a backup: rootctl recover --from " + from +
 			"; without any, continue with the intact part of the log: rootctl recover --salvage",
 	}
+}
+
+func errRunning(dir string, kind error) error {
+	return &datadir.Error{Path: dir, Err: kind, Why: "is in use by a running rootd", Fix: "stop rootd, then run this command again"}
 }
 
 // readLog applies the log. If it cannot be used, the result has the damage, and an empty state machine.
@@ -74,7 +82,27 @@ func (w *work) readArchive(ctx context.Context, d *datadir.Dir, path string) err
 			Fix: "name a backup of the cluster in " + d.Path,
 		}
 	}
-	w.fsm = archive.fsm
-	w.survey = &replica.Survey{Snapshot: meta.Index, Committed: meta.Index, Last: meta.Index, Term: meta.Term}
+	w.takeBackup(archive.fsm, meta.Term)
 	return nil
+}
+
+// takeBackup puts the state of a backup in the place of the log.
+func (w *work) takeBackup(state *fsm.FSM, term uint64) {
+	index := state.View().State().Index
+	w.fsm, w.survey = state, &replica.Survey{Snapshot: index, Committed: index, Last: index, Term: term}
+}
+
+// ReadLog returns the state in the log of a stopped member, and its term. backedUp is as in [MemberOptions]. The error for a log that
+// cannot be used is a [*replica.Damage].
+func ReadLog(d *datadir.Dir, backedUp uint64) (*fsm.FSM, uint64, error) {
+	w, err := MemberOptions{BackedUp: backedUp}.readLog(d)
+	switch {
+	case errors.Is(err, replica.ErrInUse):
+		return nil, 0, errRunning(d.Path, err)
+	case err != nil:
+		return nil, 0, err
+	case w.damage != nil:
+		return nil, 0, w.damage
+	}
+	return w.fsm, w.survey.Term, nil
 }

@@ -138,6 +138,11 @@ func DialFleet(ctx context.Context, dial dialFunc, address string) (*Conn, error
 	return dialAlone(ctx, dial, address, Fleet, nil, func([]*x509.Certificate) (pki.Peer, error) { return pki.Peer{}, nil })
 }
 
+// DialProgress connects to a member in order to ask how far its log reaches. Like [DialFleet], it does not check who answers.
+func DialProgress(ctx context.Context, dial dialFunc, address string) (*Conn, error) {
+	return dialAlone(ctx, dial, address, Progress, nil, func([]*x509.Certificate) (pki.Peer, error) { return pki.Peer{}, nil })
+}
+
 // dialAlone connects to a member without a [Mux].
 func dialAlone(ctx context.Context, dial dialFunc, address string, p Proto, own []tls.Certificate, verify verifyFunc) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second) // does not extend an earlier deadline

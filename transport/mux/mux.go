@@ -263,7 +263,7 @@ type Conn struct {
 	guest string   // source address of a guest, for its limit
 }
 
-// Peer returns the member at the other end. It returns false for a guest, which is a client of [Join] or [Fleet].
+// Peer returns the member at the other end. It returns false for a guest, which is a client of [Join], [Fleet] or [Progress].
 func (c *Conn) Peer() (pki.Peer, bool) { return c.peer, c.peer.ID != 0 }
 
 // Operator returns name and key hash of the operator at the other end, or false.

@@ -22,9 +22,11 @@ const (
 	Link  Proto = "rootd-link/1"
 	Renew Proto = "rootd-renew/1" // RPC with a certificate that may have expired, only to renew it; [RPC] listens for both
 	Fleet Proto = "rootd-fleet/1" // for the second cluster, which has no certificate of this one
+	// Progress is for a machine that plans a restore. Its certificate may be from a replaced CA, or it may have none.
+	Progress Proto = "rootd-progress/1"
 )
 
-var protos = [...]Proto{Raft, RPC, Admin, Join, Link, Renew, Fleet}
+var protos = [...]Proto{Raft, RPC, Admin, Join, Link, Renew, Fleet, Progress}
 
 // Protos lists all protocols.
 func Protos() []Proto { return slices.Clone(protos[:]) }
@@ -32,7 +34,7 @@ func Protos() []Proto { return slices.Clone(protos[:]) }
 func (p Proto) known() bool { return slices.Contains(protos[:], p) }
 
 // guest reports whether clients need no certificate.
-func (p Proto) guest() bool { return p == Join || p == Fleet }
+func (p Proto) guest() bool { return p == Join || p == Fleet || p == Progress }
 
 // Code is the reason for a refusal in byte 0 of a greeting. Values are never reused.
 type Code byte

@@ -74,13 +74,13 @@ func sameEpoch(own Epoch, p Peer) error {
 		return &Error{
 			Err:  ErrSuperseded,
 			Why:  fmt.Sprintf("this member belongs to epoch %v of the cluster, which is over: %v belongs to epoch %v", own, p, p.Epoch),
-			Hint: "the cluster was restored: stop this member, empty its data directory, join again with a new token",
+			Hint: "the cluster was restored: stop this member, move its data directory away, join again with a new token",
 		}
 	case -1:
 		return &Error{
 			Err:  ErrSuperseded,
 			Why:  fmt.Sprintf("%v belongs to epoch %v of the cluster, which is over: this is epoch %v", p, p.Epoch, own),
-			Hint: "the cluster was restored: stop that member, empty its data directory, join again with a new token",
+			Hint: "the cluster was restored: stop that member, move its data directory away, join again with a new token",
 		}
 	}
 	return nil

@@ -8,29 +8,17 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Copy is how far one history reaches in a place.
 type Copy struct {
 	Store   records.BackupStore // [Latest] knows only its Where
+	Place   Place               // zero if the store could not be opened
 	History string              // "": the place could not be read, or has nothing of the cluster
 	Ended   bool                // another history there has replaced it
 	Moment  *Moment             // its latest state that can be read; nil: there is none
 	Err     error               // why it may reach further than Moment
-}
-
-// HasChangesAfter reports whether the copy has changes that a state lacks.
-func (c *Copy) HasChangesAfter(s *fsm.State) bool {
-	if c.Moment == nil || c.Moment.State().Mark() == s.Mark() {
-		return false
-	}
-	switch index, theirs := c.Moment.State().Index, lineOf(s); c.History {
-	case theirs.name():
-		return index > s.Index
-	case theirs.parent:
-		return index > theirs.leftIndex
-	}
-	return true
 }
 
 // Arguments returns the arguments of rootctl restore for the copy, without the credentials.
@@ -70,15 +58,17 @@ func Latest(ctx context.Context, q Request) []Copy {
 		if h.moment != nil {
 			h.moment.History = h.name
 		}
-		all = append(all, Copy{Store: store, History: h.name, Ended: described.Ended, Moment: h.moment, Err: h.err})
+		all = append(all, Copy{Store: store, Place: q.Place, History: h.name, Ended: described.Ended, Moment: h.moment, Err: h.err})
 	}
 	return all
 }
 
-// Follow is [Latest] for the stores to which a cluster sent its backups at a moment, then for the stores that later states there name, and
-// so on. It uses the credentials in the backup. The request is the one that has loaded the moment: its place, if any, is not read again.
-func Follow(ctx context.Context, q Request, first *Moment) []Copy {
-	return follow(ctx, q, first, func(s *records.BackupStore, key records.Key) (Place, error) {
+// Follow is [Latest] for the stores to which a cluster sent its backups in some states, then for the stores that the states there name,
+// and so on. It uses the credentials in the backup. The place of the request, if any, is not read again. The first state is the earliest
+// that counts: the word of a history that had ended before it is out of date.
+func Follow(ctx context.Context, q Request, root *vl1.SecretIdentity, states ...*fsm.State) []Copy {
+	key := records.NewKey(root)
+	return follow(ctx, q, states, func(s *records.BackupStore) (Place, error) {
 		store, err := openStore(s, key, "")
 		if err != nil {
 			return Place{}, err
@@ -87,34 +77,34 @@ func Follow(ctx context.Context, q Request, first *Moment) []Copy {
 	})
 }
 
-func follow(ctx context.Context, q Request, first *Moment, open func(*records.BackupStore, records.Key) (Place, error)) (all []Copy) {
-	if !first.hasIdentity() {
-		return nil
+func follow(ctx context.Context, q Request, states []*fsm.State, open func(*records.BackupStore) (Place, error)) (all []Copy) {
+	var named, visited []records.BackupStore
+	note := func(s *fsm.State) {
+		if s.Cluster.Epoch.Compare(states[0].Cluster.Epoch) >= 0 {
+			named = append(named, storesOf(s)...)
+		}
 	}
-	root := first.Secrets.Identity
-	next := RequestAsRoot(root, first.Meta.Cluster.ID)
-	if q.Note != nil {
-		next.Note = q.Note
+	for _, s := range states {
+		note(s)
 	}
-	var visited []records.BackupStore
-	for named := storesOf(first.State()); len(named) > 0; named = named[1:] {
+	for ; len(named) > 0; named = named[1:] {
 		store := named[0]
 		isSame := func(s records.BackupStore) bool { return s.Where == store.Where && s.Endpoint == store.Endpoint }
 		if q.reads(&store) || slices.ContainsFunc(visited, isSame) {
 			continue
 		}
 		visited = append(visited, store)
+		next := q
 		var err error
-		next.Place, err = open(&store, records.NewKey(root))
-		if err != nil {
+		if next.Place, err = open(&store); err != nil {
 			all = append(all, Copy{Store: store, Err: err})
 			continue
 		}
 		for _, c := range Latest(ctx, next) {
 			c.Store = store
 			all = append(all, c)
-			if c.HasChangesAfter(first.State()) {
-				named = append(named, storesOf(c.Moment.State())...)
+			if c.Moment != nil {
+				note(c.Moment.State())
 			}
 		}
 	}

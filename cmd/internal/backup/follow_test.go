@@ -8,12 +8,13 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm"
 )
 
 func TestFollow(t *testing.T) {
 	inRig(t, func(r *rig) {
 		disks := map[string]*memory{}
-		open := func(s *records.BackupStore, _ records.Key) (Place, error) {
+		open := func(s *records.BackupStore) (Place, error) {
 			disk := disks[s.Where]
 			return r.unsealed(Place{&folder{disk, "archives/"}, &folder{disk, "changes/"}}), nil
 		}
@@ -28,17 +29,18 @@ func TestFollow(t *testing.T) {
 		r.stop()
 		want := func(from string, copies ...string) {
 			r.Helper()
-			place, _ := open(&records.BackupStore{Where: from}, records.Key{})
+			place, _ := open(&records.BackupStore{Where: from})
 			first, err := r.loadFrom(place, time.Time{})
 			if err != nil {
 				r.Fatal(err)
 			}
 			var got []string
-			for _, c := range follow(r.Context(), Request{}, first, open) {
+			q := RequestAsRoot(first.Secrets.Identity, first.Meta.Cluster.ID)
+			for _, c := range follow(r.Context(), q, []*fsm.State{first.State()}, open) {
 				switch {
 				case c.Err != nil:
 					got = append(got, c.Store.Where+" is unknown")
-				case c.HasChangesAfter(first.State()):
+				case c.Moment.State().Index > first.State().Index:
 					got = append(got, fmt.Sprintf("%s is later, whole: %t", c.Store.Where, c.Moment.State().Mark() == r.state().Mark()))
 				}
 			}

@@ -33,7 +33,7 @@ type RestoreConfig struct {
 func (c *RestoreConfig) ListProblems() (all []problem.Problem) {
 	if c.From != "" {
 		all = append(all, problem.RestoreSettingsLeft.New("restore.from",
-			"restore.from is still set: remove it, or a lost data directory may replace the cluster with a backup"))
+			"restore.from is still set: it has done its work, so remove it"))
 	}
 	for _, file := range []string{c.KeyFile, c.PassphraseFile} {
 		if exists(file) {

@@ -1,12 +1,15 @@
 package enroll
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/safefs"
 )
 
@@ -24,6 +27,8 @@ type Member struct {
 
 	// Signs are other things that name a cluster, each as the subject of a sentence.
 	Signs []string
+	// Rootctl runs a command of rootctl, and returns its output and its exit code. nil: the program beside rootd.
+	Rootctl func(ctx context.Context, stdin string, args []string) (stdout, stderr string, code int, err error)
 }
 
 // step is one way to fill the data directory.
@@ -32,6 +37,7 @@ type step struct {
 	args   []string // of rootctl
 	token  string   // "": a restore
 	hint   string   // in addition to that of rootctl
+	held   *failure // why the step is not taken; nil: it is
 }
 
 const joinOrRestore = "to join that cluster, set join.token (ROOTD_JOIN_TOKEN); if it is lost, set restore.from (ROOTD_RESTORE_FROM); " +
@@ -43,17 +49,21 @@ func (m *Member) plan() ([]step, error) {
 	if err != nil {
 		return nil, err
 	}
-	if token != "" && m.Restore.From != "" {
+	if token != "" && m.Restore.From != "" && m.heldBack() == nil {
 		return nil, &cluster.Hinted{
 			Err:  errors.New("both a join token and restore.from are set"),
 			Text: "if the cluster runs, remove restore.from; if it is lost, remove the token",
 		}
 	}
 	var steps []step
+	var members []string // that this machine has known
 	if file := m.Join.ReturnFile; exists(file) {
 		text, err := readToken(file)
 		if err == nil {
 			hint := "if no other member is left, set restore.from; for a new root, delete " + file
+			if own, err := join.ParseToken(text); err == nil {
+				members = own.Addresses
+			}
 			steps = append(steps, step{source: "join.return_file", args: m.joinArgs(), token: text, hint: hint})
 		} else if token == "" && m.Restore.From == "" {
 			err = fmt.Errorf("this machine was a member, but join.return_file is unusable: %w", err)
@@ -63,14 +73,8 @@ func (m *Member) plan() ([]step, error) {
 	if token != "" {
 		steps = append(steps, step{source: "join.token", args: m.joinArgs(), token: token})
 	}
-	switch refusal := m.earlierRefusal(); {
-	case m.Restore.From == "":
-	case refusal == nil:
-		steps = append(steps, step{source: "restore.from", args: m.restoreArgs()})
-	case len(steps) == 0:
-		return nil, refusal
-	default:
-		steps[0].hint = refusal.Error() + ": " + refusal.Text
+	if m.Restore.From != "" {
+		steps = append(steps, step{source: "restore.from", args: m.restoreArgs(members), hint: m.operatorHint(), held: m.heldBack()})
 	}
 	if signs := m.signs(); len(steps) == 0 && len(signs) > 0 {
 		err := fmt.Errorf("%s holds no member, and rootd founds no new root: %s names an existing cluster", m.DataDir, signs[0])
@@ -101,8 +105,11 @@ func exists(file string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-func (m *Member) commonArgs() []string {
-	args := []string{"--data-dir=" + m.DataDir, "--yes", "--start=false"}
+// unattendedArgs are for a rootctl without a terminal, whose caller starts the member.
+var unattendedArgs = []string{"--yes", "--start=false"}
+
+func (m *Member) machineArgs() []string {
+	args := []string{"--data-dir=" + m.DataDir}
 	args = appendFlag(args, "name", m.Name)
 	args = appendFlag(args, "address", m.Address)
 	for _, endpoint := range m.Endpoints {
@@ -112,15 +119,23 @@ func (m *Member) commonArgs() []string {
 }
 
 func (m *Member) joinArgs() []string {
-	return append([]string{"join", "-", "--return", "--wait=0"}, m.commonArgs()...)
+	return slices.Concat([]string{"join", "-", "--return", "--wait=0"}, unattendedArgs, m.machineArgs())
 }
 
-func (m *Member) restoreArgs() []string {
-	args := append([]string{"init", "--from=" + m.Restore.From}, m.commonArgs()...)
+// restoreArgs returns the arguments for a restore that also asks the members at some addresses.
+func (m *Member) restoreArgs(members []string) []string {
+	args := []string{"init", "--from=" + m.Restore.From, "--unattended=" + m.Restore.digest()}
+	for _, address := range members {
+		args = appendFlag(args, "former-member", address)
+	}
+	return slices.Concat(args, unattendedArgs, m.machineArgs(), m.sourceArgs())
+}
+
+func (m *Member) sourceArgs() (args []string) {
 	if m.Restore.PassphraseFile != "" {
 		args = appendFlag(args, "passphrase-file", m.Restore.PassphraseFile)
 	} else {
-		args = appendFlag(args, "archive-key", m.Restore.KeyFile)
+		args = appendFlag(args, "recovery-key", m.Restore.KeyFile)
 	}
 	args = appendFlag(args, "at", m.Restore.At)
 	args = appendFlag(args, "cluster", m.Restore.Cluster)

@@ -24,6 +24,9 @@ const (
 	firstRetry = time.Second
 	retryUpTo  = 20 * time.Second
 	exitUsage  = 2 // of rootctl: another try cannot help
+
+	// ExitNeedsOperator is the exit code of rootctl for an unattended restore that must not be tried again.
+	ExitNeedsOperator = 5
 )
 
 // Run fills an empty data directory by a join or a restore. It tries until one succeeds or ctx ends, and passes each failure to waiting.
@@ -36,7 +39,7 @@ func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why str
 			return err
 		}
 		for _, s := range steps {
-			output, err := s.run(ctx, len(steps) > 1)
+			output, err := m.take(ctx, &s, len(steps) > 1)
 			if err == nil {
 				logResult(log, s.source, output)
 				return nil
@@ -49,8 +52,8 @@ func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why str
 				return err
 			case failed.code == exitUsage:
 				return &cluster.Hinted{Err: fmt.Errorf("%s: %w", s.source, err), Text: failed.advice()}
-			case s.token == "" && failed.names("--force"): // only an operator may replace a cluster that runs
-				if err := m.noteRefusal(); err != nil {
+			case s.token == "" && failed.code == ExitNeedsOperator:
+				if err := m.noteRefusal(failed); err != nil {
 					return errors.Join(failed, err)
 				}
 			}
@@ -67,14 +70,17 @@ func (m *Member) Run(ctx context.Context, log *slog.Logger, waiting func(why str
 	}
 }
 
-// run takes the step. A failed join may leave files that keep other steps out, so with careful it begins with a dry run.
-func (s *step) run(ctx context.Context, careful bool) (output string, err error) {
+// take takes a step. A failed join may leave files that keep other steps out, so with careful it begins with a dry run.
+func (m *Member) take(ctx context.Context, s *step, careful bool) (output string, err error) {
+	if s.held != nil {
+		return "", s.held
+	}
 	if careful && s.token != "" {
-		if _, err := rootctl(ctx, s.token, append(slices.Clone(s.args), "--dry-run")); err != nil {
+		if _, err := m.rootctl(ctx, s.token, append(slices.Clone(s.args), "--dry-run")); err != nil {
 			return "", err
 		}
 	}
-	return rootctl(ctx, s.token, s.args)
+	return m.rootctl(ctx, s.token, s.args)
 }
 
 // logResult logs what rootctl has printed, without the next steps: rootd takes those itself.
@@ -90,22 +96,34 @@ func logResult(log *slog.Logger, source, output string) {
 }
 
 // rootctl runs the program that an operator would run, so that both ways have the same checks.
-func rootctl(ctx context.Context, stdin string, args []string) (string, error) {
+func (m *Member) rootctl(ctx context.Context, stdin string, args []string) (string, error) {
+	run := m.Rootctl
+	if run == nil {
+		run = execRootctl
+	}
+	stdout, stderr, code, err := run(ctx, stdin, args)
+	if err == nil && code != 0 {
+		return "", parseFailure(code, stderr)
+	}
+	return stderr + stdout, err
+}
+
+func execRootctl(ctx context.Context, stdin string, args []string) (stdout, stderr string, code int, err error) {
 	path, err := findRootctl()
 	if err != nil {
-		return "", err
+		return "", "", 0, err
 	}
-	var stdout, stderr bytes.Buffer
+	var output, messages bytes.Buffer
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(os.Environ(), "ROOTD_ADDRESS=", "ROOTD_SOCKET=") // they name another rootd
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &stdout, &stderr
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(stdin), &output, &messages
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 5 * time.Second
 	err = cmd.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		return "", parseFailure(exit.ExitCode(), stderr.String())
+		code, err = exit.ExitCode(), nil
 	}
-	return stderr.String() + stdout.String(), err
+	return output.String(), messages.String(), code, err
 }
 
 func findRootctl() (string, error) {

@@ -16,3 +16,14 @@ type Return struct {
 	Secret    string       `json:"secret,omitempty"`    // of the token in its join.return_file
 	JoinToken join.TokenID `json:"join_token,omitzero"` // the token in its settings
 }
+
+// RestoreSettings has the members that still run with restore.from. A backup with such a record shows that the setting was left behind.
+var RestoreSettings = declare(Bookkeeping, Collection[UsedSettings]{
+	Name: "restore.settings", Noun: "restore setting of a member", Level: 6, Limit: 1000,
+})
+
+// UsedSettings is the record of one member. Its key is the member's name.
+type UsedSettings struct {
+	Row
+	Digest string `json:"digest"` // of the settings that choose the backup and the moment
+}

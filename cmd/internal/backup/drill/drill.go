@@ -83,7 +83,7 @@ func (d *drill) run(ctx context.Context) (times Times, err error) {
 	began := time.Now()
 	d.Progress("restoring")
 	// The namespace does not hide a store that is a directory.
-	if err := d.rootctl(ctx, 1, append([]string{"init", "--from", d.File, "--yes", "--no-backups"}, d.SecretFlags...)...); err != nil {
+	if err := d.rootctl(ctx, 1, append([]string{"init", "--from", d.File, "--yes", "--no-backups", "--only-this-backup"}, d.SecretFlags...)...); err != nil {
 		return times, err
 	}
 	times.Restored = time.Since(began)

@@ -83,9 +83,9 @@ func TestRestoreDoesNotWaitForAnOutage(t *testing.T) {
 	})
 	spare := s.Machine("m2")
 	spare.Env = []string{"ROOTD_RESTORE_FROM=" + store, "ROOTD_RESTORE_KEY_FILE=" + filepath.Join(first.DataDir, datadir.FileRecoveryKey)}
-	logsAtStart(t, spare, "was running at an earlier try")
+	logsAtStart(t, spare, "because of an earlier try: the cluster: is running")
 	first.Kill()
-	logsAtStart(t, spare, "was running at an earlier try")
+	logsAtStart(t, spare, "shows its plan and asks: rootctl restore "+store)
 
 	if err := os.Remove(filepath.Join(spare.DataDir, datadir.FileRestoreRefused)); err != nil {
 		t.Fatal(err)

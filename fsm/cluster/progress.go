@@ -1,0 +1,188 @@
+package cluster
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/mux"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// Before a restore, the machine asks every member how far it has got. The two may belong to different epochs and trust different CAs, so
+// both prove that they have the root's identity: the client sends its proof, and the member answers with its own and the JSON of
+// [Progress]. Nothing is written.
+
+// Progress is what a member has of the cluster's state.
+type Progress struct {
+	ID    uint16 `json:"id"`
+	Name  string `json:"name"`
+	Epoch string `json:"epoch"`
+	CA    string `json:"ca"` // the fingerprint of the CA that has signed its certificate
+	// Index is the last entry that a recovery of this member would keep: that of its log, or if it is Damaged, of its own backups.
+	Index      uint64    `json:"index"`
+	LastChange time.Time `json:"last_change,omitzero"` // of its audit log; zero if it is Damaged
+	Damaged    bool      `json:"damaged"`              // it has no usable log, so it does not vote
+	Quorum     bool      `json:"quorum"`               // a quorum has just confirmed its state
+	Roster     Roster    `json:"roster"`
+}
+
+// Roster lists the members of a cluster at some time.
+type Roster struct {
+	Index   uint64         `json:"index"` // of the last change of Raft's configuration; 0: unknown
+	Members []RosterMember `json:"members"`
+}
+
+// RosterMember is a member in a [Roster].
+type RosterMember struct {
+	ID      uint16 `json:"id"`
+	Name    string `json:"name"`
+	Address string `json:"address"`
+	Voter   bool   `json:"voter"`
+}
+
+// RosterOf returns the members of a state.
+func RosterOf(s *fsm.State) Roster {
+	r := Roster{Index: s.Voters.Index}
+	for i := range s.Members {
+		m := &s.Members[i]
+		r.Members = append(r.Members, RosterMember{ID: uint16(m.ID), Name: m.Name, Address: m.Address, Voter: votes(s, m.ID)})
+	}
+	return r
+}
+
+// RosterOfContacts returns the members that a data directory remembers.
+func RosterOfContacts(contacts []datadir.Contact) (r Roster) {
+	for _, c := range contacts {
+		r.Members = append(r.Members, RosterMember{ID: uint16(c.Member), Name: c.Name, Address: c.Address})
+	}
+	return r
+}
+
+// LastChange returns the time of the latest record in the audit log of a state, or zero.
+func LastChange(s *fsm.State) time.Time {
+	for r := range s.AuditRecords() {
+		return time.UnixMilli(r.Time).UTC()
+	}
+	return time.Time{}
+}
+
+const (
+	quorumWithin   = time.Second // how long an answer waits for a quorum
+	progressWithin = 5 * time.Second
+	maxProgress    = 1 << 20
+
+	progressClient = "rootd progress client"
+	progressServer = "rootd progress server"
+)
+
+var errNotThisRoot = errors.New("the other side does not have the identity of this root")
+
+// AskProgress asks the member at an address. A member of feature level 5 or below fails with [mux.ErrUnknownProto].
+func AskProgress(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, root *vl1.SecretIdentity,
+) (*Progress, error) {
+	c, err := mux.DialProgress(ctx, dial, address)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
+	if err := sendProof(c, root, progressClient); err != nil {
+		return nil, err
+	}
+	if err := checkProof(c, root, progressServer); err != nil {
+		return nil, err
+	}
+	p := new(Progress)
+	return p, json.NewDecoder(io.LimitReader(c, maxProgress)).Decode(p)
+}
+
+// proofOfRoot is valid for one side of one connection.
+func proofOfRoot(c *mux.Conn, root *vl1.SecretIdentity, role string) ([]byte, error) {
+	binding, err := c.Binding()
+	mac := hmac.New(sha256.New, []byte(root.SecretString()))
+	mac.Write(append([]byte(role), binding...))
+	return mac.Sum(nil), err
+}
+
+func sendProof(c *mux.Conn, root *vl1.SecretIdentity, role string) error {
+	proof, err := proofOfRoot(c, root, role)
+	if err == nil {
+		_, err = c.Write(proof)
+	}
+	return err
+}
+
+func checkProof(c *mux.Conn, root *vl1.SecretIdentity, role string) error {
+	want, err := proofOfRoot(c, root, role)
+	if err != nil {
+		return err
+	}
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(c, got); err != nil {
+		return err
+	}
+	if !hmac.Equal(got, want) {
+		return errNotThisRoot
+	}
+	return nil
+}
+
+// answerProgress serves one connection of a member whose log is open.
+func (c *Cluster) answerProgress(ctx context.Context, conn net.Conn) {
+	c.sendProgress(conn, func() *Progress {
+		if c.repair.Load().Unfinished() {
+			return c.progressWithoutLog()
+		}
+		ctx, cancel := context.WithTimeout(ctx, quorumWithin)
+		defer cancel()
+		p := c.ownProgress()
+		p.Quorum = c.Sync(ctx) == nil
+		s := c.self.view.State()
+		p.Index, p.LastChange, p.Roster = max(s.Index, c.Replica.Stats().LastIndex), LastChange(s), RosterOf(s)
+		return p
+	})
+}
+
+// answerWithoutLog answers for a member that waits for the others, until stop is called.
+func (c *Cluster) answerWithoutLog(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var answering sync.WaitGroup
+	if c.Network != nil {
+		answering.Go(func() {
+			c.Network.Mux.ServeProgress(ctx, func(_ context.Context, conn net.Conn) { c.sendProgress(conn, c.progressWithoutLog) })
+		})
+	}
+	return func() {
+		cancel()
+		answering.Wait()
+	}
+}
+
+func (c *Cluster) ownProgress() *Progress {
+	self := c.Network.Mux.Self()
+	return &Progress{ID: uint16(c.self.id), Name: c.self.name, Epoch: self.Epoch.String(), CA: self.CA.String()}
+}
+
+func (c *Cluster) progressWithoutLog() *Progress {
+	p := c.ownProgress()
+	p.Damaged, p.Index, p.Roster = true, c.o.BackedUp, RosterOfContacts(c.o.Dir.Meta.Contacts)
+	return p
+}
+
+func (c *Cluster) sendProgress(conn net.Conn, progress func() *Progress) {
+	client, root := conn.(*mux.Conn), c.o.Dir.Identity
+	defer client.Close()
+	_ = client.SetDeadline(time.Now().Add(progressWithin))
+	if checkProof(client, root, progressClient) == nil && sendProof(client, root, progressServer) == nil {
+		_ = json.NewEncoder(client).Encode(progress()) // the client reports a broken connection
+	}
+}
