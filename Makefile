@@ -125,6 +125,10 @@ worlds: ## Run whole members in virtual time for long: random faults, dying lead
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
 	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
 
+.PHONY: disasters
+disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1]
+	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)
+
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
 	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)

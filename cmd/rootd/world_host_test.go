@@ -186,10 +186,9 @@ func (h *host) start() {
 	}
 }
 
-// tryStart is start for a member that may refuse to start, or may wait for the others for longer than the limit.
-func (h *host) tryStart(limit time.Duration) error {
+// newIncarnation returns a member that has not opened anything yet.
+func (h *host) newIncarnation() *incarnation {
 	w := h.w
-	w.Helper()
 	cfg := DefaultConfig()
 	cfg.DataDir, cfg.Name, cfg.Listen, cfg.Endpoints = h.dir, h.name, h.endpoints(), h.endpoints()
 	cfg.Cluster.Listen = netip.AddrPortFrom(h.v4, clusterPort)
@@ -208,6 +207,13 @@ func (h *host) tryStart(limit time.Duration) error {
 		h.prepare(l.member)
 	}
 	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
+	return l
+}
+
+// tryStart is start for a member that may refuse to start, or may wait for the others for longer than the limit.
+func (h *host) tryStart(limit time.Duration) error {
+	h.w.Helper()
+	l := h.newIncarnation()
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
 	impatience := time.AfterFunc(limit, cancel)

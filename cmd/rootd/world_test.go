@@ -51,11 +51,7 @@ func TestMain(m *testing.M) {
 // parallel, because a busy machine does not affect virtual time.
 func inWorld(t *testing.T, seed uint64, members int, cities []int, f func(*world)) {
 	t.Helper()
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
-		w := newWorld(t, newEarth(t, seed), "alice", 0)
-		defer w.stopAll()
+	inEmptyWorld(t, seed, func(w *world) {
 		for i := range members {
 			city := 0
 			if cities != nil {
@@ -64,6 +60,18 @@ func inWorld(t *testing.T, seed uint64, members int, cities []int, f func(*world
 			w.addMember(city)
 		}
 		w.settle()
+		f(w)
+	})
+}
+
+// inEmptyWorld is [inWorld] without members.
+func inEmptyWorld(t *testing.T, seed uint64, f func(*world)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
+		w := newWorld(t, newEarth(t, seed), "alice", 0)
+		defer w.stopAll()
 		f(w)
 	})
 }
