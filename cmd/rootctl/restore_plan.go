@@ -34,7 +34,7 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 	until := exactStamp(p.Takes.Time)
 	if len(p.Newer) == 0 {
 		e.printf("! the state ends at %s, and no later copy was found: "+
-			"if there were later changes, they are lost, and a device that was shut out by one gets in again\n", until)
+			"any later change is lost, and if a device was shut out by one, it gets in again\n", until)
 	}
 	for _, newer := range p.Newer {
 		e.printf("! changes after %s are lost; %s has them up to %s, in history %s\n", until, newer.Where, exactStamp(newer.Time), newer.History)

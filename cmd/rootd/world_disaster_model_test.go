@@ -186,7 +186,7 @@ func (d *disasters) checkGreen(at *container) {
 		return
 	}
 	isWarning := func(text string) bool { return !strings.HasPrefix(text, "no backup would survive this cluster: ") }
-	isChecked := func(c admin.BackupCopy) bool { return c.Kind == admin.CopyStore && !c.Checked.IsZero() }
+	isChecked := func(c admin.BackupCopy) bool { return c.Where == status.Store.Where && !c.Checked.IsZero() }
 	if slices.ContainsFunc(status.Warnings, isWarning) || !slices.ContainsFunc(status.Copies, isChecked) {
 		return
 	}

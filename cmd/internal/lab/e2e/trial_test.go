@@ -43,7 +43,8 @@ func TestTrialSparesTheRealCluster(t *testing.T) {
 
 	alice.moveTo(alice.freePort(), alice.freePort())
 	alice.awaitCopies(2)
-	trial.must(restore...)
+	trial.awaitOutput("is running: [alice] answer", append(restore, "--dry-run")...) // the store has its new address
+	trial.must(append(restore, "--only-this-backup")...)                             // as if the store were out of reach, too
 	trial.start()
 	trial.await(func(context.Context) error {
 		_, _ = alice.run("backup", "status") // saves the wait for its next check
