@@ -37,7 +37,8 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 			"any later change is lost, and if a device was shut out by one, it gets in again\n", until)
 	}
 	for _, newer := range p.Newer {
-		e.printf("! changes after %s are lost; %s has them up to %s, in history %s\n", until, newer.Where, exactStamp(newer.Time), newer.History)
+		e.printf("! the state ends at %s; it lacks changes that %s has in history %s, up to %s\n",
+			until, newer.Where, newer.History, exactStamp(newer.Time))
 	}
 	for _, c := range p.Lost[:min(len(p.Lost), listedInPlan)] {
 		e.printf("    %s  %s  %s\n", stamp(c.At), c.By, c.What)
