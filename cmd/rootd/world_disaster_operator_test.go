@@ -236,7 +236,8 @@ func (d *disasters) startOthersOrRestore(c *container, _ []string) (*container, 
 	if len(off) > 0 {
 		return nil, ""
 	}
-	if d.until("there is time for an election", time.Minute, elapsed(6*time.Second, d.hasLeader)); d.hasLeader() {
+	d.until("there is time for an election", time.Minute, elapsed(6*time.Second, d.hasLeader))
+	if d.hasLeader() {
 		return nil, ""
 	}
 	return d.stopAndRun(c, "restore")

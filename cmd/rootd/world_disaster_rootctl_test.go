@@ -151,7 +151,8 @@ func (d *disasters) open(ctx context.Context, o *restoreCommand, q backup.Reques
 	}
 	q.Place, q.History = d.placeAt(o.from), o.history
 	if o.at != "" {
-		if q.At, err = time.Parse(time.RFC3339Nano, o.at); err != nil {
+		q.At, err = time.Parse(time.RFC3339Nano, o.at)
+		if err != nil {
 			return s, err
 		}
 	}

@@ -208,7 +208,8 @@ func (d *Dir) Recover(r Recovery, before pki.Epoch) (kept string, err error) {
 	}
 	keys := pki.Keys{Credential: c, Bundle: d.Keys.Bundle}
 	if r.Authority != "" {
-		if _, keys.Bundle, err = r.authority(); err != nil {
+		_, keys.Bundle, err = r.authority()
+		if err != nil {
 			return "", err
 		}
 	}

@@ -104,7 +104,8 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	if err := a.take(plan); err != nil {
 		return nil, err
 	}
-	if a.first, err = g.prepare(plan, o.Now(), o.Adjust); err != nil {
+	a.first, err = g.prepare(plan, o.Now(), o.Adjust)
+	if err != nil {
 		return nil, err
 	}
 	st := a.fsm.View().State()

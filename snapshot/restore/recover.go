@@ -132,10 +132,12 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	if taken := plan.Taken.Content; taken.FSM != w.fsm {
 		w.takeBackup(taken.FSM, taken.Meta.Term)
 	}
-	if w.self, err = memberOf(d, &g.evidence, plan.Taken.State); err != nil {
+	w.self, err = memberOf(d, &g.evidence, plan.Taken.State)
+	if err != nil {
 		return nil, err
 	}
-	if w.first, err = g.prepare(plan, o.Now(), o.Adjust); err != nil {
+	w.first, err = g.prepare(plan, o.Now(), o.Adjust)
+	if err != nil {
 		return nil, err
 	}
 	st, s := w.fsm.View().State(), w.survey
@@ -250,7 +252,8 @@ func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, 
 		return nil, err
 	}
 	p := w.plan
-	if p.Kept, err = d.Recover(files, self.Epoch); err != nil {
+	p.Kept, err = d.Recover(files, self.Epoch)
+	if err != nil {
 		return nil, err
 	}
 	p.Next, p.Done = next.String(), true

@@ -90,7 +90,8 @@ func (n *Network) setPolicy(text string) (*policy.ACL, error) {
 		return nil, err
 	}
 	words, known := n.Words(), n.knownTags()
-	if words.Tags, err = document.Tags(known); err != nil {
+	words.Tags, err = document.Tags(known)
+	if err != nil {
 		return nil, err
 	}
 	acl, err := document.Resolve(words)

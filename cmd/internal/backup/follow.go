@@ -96,7 +96,8 @@ func follow(ctx context.Context, q Request, states []*fsm.State, open func(*reco
 		visited = append(visited, store)
 		next := q
 		var err error
-		if next.Place, err = open(&store); err != nil {
+		next.Place, err = open(&store)
+		if err != nil {
 			all = append(all, Copy{Store: store, Err: err})
 			continue
 		}

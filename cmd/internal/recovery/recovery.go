@@ -195,7 +195,8 @@ func (r *Restore) describe(c *restore.Copy) {
 func (r *Restore) Keep(state *fsm.FSM, p *restore.Plan) (err error) {
 	continued := slices.IndexFunc(p.Later, func(later restore.Later) bool { return later.Continues })
 	if continued >= 0 {
-		if r.Records, err = records.RestoreInto(state, p.Later[continued].State); err != nil {
+		r.Records, err = records.RestoreInto(state, p.Later[continued].State)
+		if err != nil {
 			return err
 		}
 	}

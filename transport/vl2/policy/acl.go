@@ -185,17 +185,21 @@ func (c *clause) cutARP() (namesARP, namesMore bool) {
 
 func (a *ACL) entry(c *clause, spent *budget) (e Entry, err error) {
 	e = Entry{Line: c.Line, Text: c.text, Ports: Everything(), Negated: c.negation != nil}
-	if e.From, err = a.side(c.from, spent); err != nil {
+	e.From, err = a.side(c.from, spent)
+	if err != nil {
 		return e, err
 	}
-	if e.To, err = a.side(c.to, spent); err != nil {
+	e.To, err = a.side(c.to, spent)
+	if err != nil {
 		return e, err
 	}
-	if e.To.Through, err = a.mentions(c.through, spent); err != nil {
+	e.To.Through, err = a.mentions(c.through, spent)
+	if err != nil {
 		return e, err
 	}
 	if c.ports != nil {
-		if e.Ports, err = readPorts(*c.ports, a.words.ports, spent); err != nil {
+		e.Ports, err = readPorts(*c.ports, a.words.ports, spent)
+		if err != nil {
 			return e, err
 		}
 	}
@@ -215,10 +219,12 @@ func (a *ACL) mentions(names []token, spent *budget) ([]Mention, error) {
 }
 
 func (a *ACL) side(written side, spent *budget) (s Side, err error) {
-	if s.Words, err = a.mentions(written.names, spent); err != nil {
+	s.Words, err = a.mentions(written.names, spent)
+	if err != nil {
 		return s, err
 	}
-	if s.Except, err = a.mentions(written.except, spent); err != nil {
+	s.Except, err = a.mentions(written.except, spent)
+	if err != nil {
 		return s, err
 	}
 	s.own = hasKind(s.Words, Own)

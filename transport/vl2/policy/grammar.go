@@ -254,7 +254,8 @@ func (c *clause) read(tokens []token, previous *clause) (err error) {
 	case len(senders) == 0:
 		return errorAt(c.Place, "the sentence does not say who reaches something: %s", examples)
 	}
-	if c.from, err = (phrase{senders[0], senders}).side(); err != nil {
+	c.from, err = (phrase{senders[0], senders}).side()
+	if err != nil {
 		return err
 	}
 	if at < 0 {
@@ -279,7 +280,8 @@ func (c *clause) cutAuxiliaries(tokens []token) []token {
 func (c *clause) readObject(object phrase) (err error) {
 	object, c.ports = object.cut("on")
 	object, through := object.cut("through", "via")
-	if c.to, err = object.side(); err != nil {
+	c.to, err = object.side()
+	if err != nil {
 		return err
 	}
 	if through != nil {
@@ -320,7 +322,8 @@ func (p phrase) side() (s side, err error) {
 	if err != nil {
 		return s, err
 	}
-	if s.names, err = p.names(); err == nil && exceptions != nil {
+	s.names, err = p.names()
+	if err == nil && exceptions != nil {
 		s.except, err = exceptions.names()
 	}
 	return s, err

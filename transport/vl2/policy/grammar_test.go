@@ -18,7 +18,8 @@ func tryResolve(text string, n *Network) (*ACL, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.Tags, err = d.Tags(n.Tags); err != nil {
+	n.Tags, err = d.Tags(n.Tags)
+	if err != nil {
 		return nil, err
 	}
 	return d.Resolve(n)

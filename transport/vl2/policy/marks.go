@@ -157,11 +157,13 @@ func (s *markSet) addEntry(e *Entry) error {
 }
 
 func (s *markSet) addSide(side *Side) (err error) {
-	if side.devices, err = s.addDevices(side.Words, side.Except); err != nil {
+	side.devices, err = s.addDevices(side.Words, side.Except)
+	if err != nil {
 		return err
 	}
 	if len(side.Through) > 0 {
-		if side.through, err = s.addList(side.Through, nil); err != nil {
+		side.through, err = s.addList(side.Through, nil)
+		if err != nil {
 			return err
 		}
 	}
