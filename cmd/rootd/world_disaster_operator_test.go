@@ -151,14 +151,6 @@ func (d *disasters) isMember(c, serving *container) bool {
 	return listed && self.Epoch == s.Cluster.Epoch
 }
 
-// isListed is isMember for a machine whose rootd has not opened its log.
-func (d *disasters) isListed(c, serving *container) bool {
-	dir, err := datadir.Inspect(c.dir)
-	d.must(err)
-	_, listed := serving.running().cluster.View().State().MemberByKeyHash(dir.Keys.Credential.Self().KeyHash)
-	return listed
-}
-
 // follow follows a hint, and the hints that this leads to.
 func (d *disasters) follow(c *container, complaint string) {
 	for range operatorRounds {
@@ -225,9 +217,17 @@ func (d *disasters) useAnotherBackup(c *container, _ []string) (*container, stri
 }
 
 func (d *disasters) startOthersOrRestore(c *container, _ []string) (*container, string) {
-	if at, _ := d.serving(); at != nil && c.running() == nil && !d.isListed(c, at) {
-		d.rejoin(c) // it waits for members of a cluster that was replaced
-		return nil, ""
+	if _, serving := d.serving(); serving != nil && c.running() == nil {
+		dir, err := datadir.Inspect(c.dir)
+		d.must(err)
+		self := dir.Keys.Credential.Self()
+		if self.Epoch.Compare(serving.Cluster.Epoch) > 0 { // a leader of an earlier epoch is of no use to it
+			return d.stopAndRun(c, "restore")
+		}
+		if _, listed := serving.MemberByKeyHash(self.KeyHash); !listed {
+			d.rejoin(c) // it waits for members of a cluster that was replaced
+			return nil, ""
+		}
 	}
 	off := d.those(func(o *container) bool { return o.process == nil && o.hasVolume() && !d.unreachable[o] })
 	for _, o := range off {
