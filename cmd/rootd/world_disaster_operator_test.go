@@ -60,7 +60,7 @@ func adviceList() []advice {
 		{`rootctl recover --from BACKUP`, func(d *disasters, c *container, _ []string) (*container, string) {
 			return d.stopAndRun(c, "recover", "--from", d.someBackup())
 		}},
-		{`rootctl (recover --from \S+)`, func(d *disasters, c *container, match []string) (*container, string) {
+		{`rootctl (recover --from [^\s;]+)`, func(d *disasters, c *container, match []string) (*container, string) {
 			return d.stopAndRun(c, strings.Fields(match[1])...)
 		}},
 		{`choose one: (--history \w+)|restore that moment, and lose what came after it: (--at \S+)`, (*disasters).addFlag},
