@@ -139,7 +139,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 
 // TestEveryNetworkChangeHasDryRun fails for a new command that neither only reads nor has --dry-run.
 func TestEveryNetworkChangeHasDryRun(t *testing.T) {
-	reads := []string{"list", "show", "explain", "export", "why", "install"} // install prints a script
+	reads := []string{"list", "show", "explain", "export", "why", "history", "install"} // install prints a script
 	commands := newNetwork(&env{}).Commands()
 	for i := 0; i < len(commands); i++ {
 		c := commands[i]

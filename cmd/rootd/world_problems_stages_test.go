@@ -31,6 +31,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -426,6 +427,10 @@ func networkStages() map[*problem.Kind]stage {
 		problem.NetworkSettingBroken: causedAlone(func(l *lan) {
 			set(l, network.NetworkPools, network.Network{})
 			l.join(l.hosts[0])
+		}),
+		problem.PolicyOutdated: causedAlone(func(l *lan) { // as feature level 5 has stored it; the scanner does not exist
+			dropAll := vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})
+			set(l, network.NetworkPolicy|network.NetworkRules, network.Network{Policy: "everybody reaches scanner", Rules: dropAll})
 		}),
 		problem.IdentityCloned: causedAlone(func(l *lan) {
 			original, _ := l.join(l.hosts[0])

@@ -156,7 +156,7 @@ func TestTwoOfThreeAreDamaged(t *testing.T) {
 		}
 		for _, h := range w.hosts[:2] {
 			err := h.tryStart(time.Minute)
-			if err == nil || !strings.Contains(datadir.Describe(err), "rootctl recover") {
+			if err == nil || !strings.Contains(datadir.Describe(err), "rootctl restore") {
 				w.Fatalf("%s starts: %v", h.name, err)
 			}
 			if _, err := os.Stat(filepath.Join(h.dir, datadir.DirRaft, "raft.journal")); err != nil {

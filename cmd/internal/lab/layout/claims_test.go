@@ -18,10 +18,12 @@ type claim struct {
 
 // The headings of the columns.
 const (
-	can    = "can"
-	cannot = "cannot"
-	gives  = "whoever has it can"
-	remedy = "if it was copied"
+	can     = "can"
+	cannot  = "cannot"
+	gives   = "whoever has it can"
+	remedy  = "if it was copied"
+	cascade = "--cascade"
+	beyond  = "beyond it"
 )
 
 // claims has the statements of each row, by its first cell.
@@ -140,6 +142,52 @@ var claims = map[string][]claim{
 		{gives, "withhold it", "backup.TestGapIsNamed backup.TestRestoreNoticesAMissingEnd"},
 		{gives, "read all devices and networks in full backups that are not sealed whole", "snapshot.TestSeals backup.TestOnlyANewStoreIsSealed"},
 		{gives, "with its key or passphrase, everything, and the first three secrets", "snapshot.TestSeals e2e.TestArchivesProveTheirOrigin"},
+	},
+
+	// What a credential has made
+	"made an invitation, a join token or a webhook": {
+		{cascade, "revokes it", "e2e.TestRevokedCredentials e2e.TestWhatAnOperatorHasMade"},
+	},
+	"made a network public": {
+		{cascade, "makes the network private", "admission.TestCascadeOfAPublicNetwork e2e.TestWhatATokenHasOpenedEnds"},
+	},
+	`added an address, a domain, a group or "anybody" to a sign-in rule`: {
+		{cascade, "removes that entry. The entries of others stay", "admission.TestCascadeOfASignInRule"},
+	},
+	"let devices in: by hand, by an invitation, by a public network or by an entry of a sign-in rule": {
+		{
+			cascade, "lists them with the command that shuts them out, also if the network is private again or the entry is gone",
+			"admission.TestCascadeOfAPublicNetwork admission.TestCascadeOfASignInRule e2e.TestRevokedCredentials",
+		},
+	},
+	"let a machine join": {
+		{cascade, "lists it", "e2e.TestWhatAnOperatorHasMade"},
+	},
+	"changed anything else, such as a policy, a tag or a route": {
+		{
+			cascade, "lists what it has touched, with the command that shows these changes in the audit log",
+			"admission.TestCascadeNamesOtherChanges",
+		},
+	},
+
+	// The limits of the audit log
+	"400 days (keep_changes)": {
+		{beyond, "a record is removed, unless it is among the last 1,000", "fsm.TestAudit fsm.TestFloodErasesNoRecordOfOthers"},
+	},
+	"100,000 further records": {
+		{
+			beyond, "the authors with the most lose their oldest, so a flood erases only its own traces. All invitations count as one author",
+			"fsm.TestFloodErasesNoRecordOfOthers e2e.TestFloodErasesNoChange",
+		},
+	},
+	"256 KiB of values for one change, which is about a thousand devices": {
+		{beyond, "the record counts the other devices, and --what does not find them", "changes.TestDetailsFitIntoARecord"},
+	},
+	"32 MiB of values for all changes": {
+		{
+			beyond, "the authors with the most bytes lose their oldest values. The lines stay",
+			"fsm.TestFloodErasesNoDetailsOfOthers cluster.TestFloodOfDetailsStaysBounded",
+		},
 	},
 
 	// Programs from the network
