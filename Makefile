@@ -134,8 +134,9 @@ rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerot
 	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
 .PHONY: gateways
-gateways: ## Unplug gateways, and lose packets, as root with real clients in ROOTD_ZEROTIER_ONE and ROOTD_ZEROTIER_OTHER [TRIALS=20] [LOSS=1h]
-	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),20) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) \
+gateways: ## Deal faults to gateways, as root with real clients in ROOTD_ZEROTIER_ONE and ROOTD_ZEROTIER_OTHER [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
+	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),60) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) ROOTD_GATEWAY_OUTAGE=$(or $(OUTAGE),10m) \
+		ROOTD_GATEWAY_FAULTS=$(or $(FAULTS),200) ROOTD_GATEWAY_SEED=$(or $(SEED),1) \
 		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run 'TestGateway|TestExitNode' -v
 
 .PHONY: policylab

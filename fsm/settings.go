@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/geo"
 )
 
@@ -307,6 +308,9 @@ func (f *FSM) set(kvs []KeyValue) error {
 	}
 	if err != nil {
 		return err
+	}
+	if f.st.Feature() < network.NextHopLevel && next.FeatureLevel >= network.NextHopLevel {
+		f.nets.ReserveHops(f.at, f.st.Time)
 	}
 	if f.st.Feature() < RecordsLevel && next.FeatureLevel >= RecordsLevel {
 		f.st.dropSplitDocuments()

@@ -206,6 +206,17 @@ func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload 
 	return m.push(controller, device, func() vl1.Packet { return append(m.w.packetFrom(controller, device, verb), payload...) })
 }
 
+// IsElsewhere reports whether another member serves a device, so that Push would not reach it.
+func (m *Messenger) IsElsewhere(device vl1.Address) bool {
+	m.w.begin()
+	s := m.w.root.sessions.get(device)
+	if s == nil || m.w.root.upstreamOf(device) != nil {
+		return false
+	}
+	_, other := m.w.elsewhere(device, s)
+	return other
+}
+
 // Ask sends an ECHO to a device that is attached here, unless it got one a moment ago.
 func (m *Messenger) Ask(device vl1.Address) {
 	m.w.begin()
@@ -264,21 +275,34 @@ func (w *worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
 		return w.root.self.Address, w.root.services != nil && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
 	}
-	a, ok := nets.Holder(id, netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)}))
+	ip := netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)})
+	a, ok := nets.Holder(id, ip)
 	if !ok || a == asks {
 		return 0, false
 	}
-	if a == 0 { // a service has it
+	if a == 0 { // a service or a next hop has it
 		return w.root.self.Address, w.root.services != nil
 	}
 	d, ok := nets.Device(id, a)
 	return a, ok && d.Authorized
 }
 
-// solicits reports whether a service has an IPv6 address that ends in these bytes, as they appear in a solicited-node group.
+// solicits reports whether the root answers for an IPv6 address that ends in these bytes, as they appear in a solicited-node group.
 func solicits(nets *network.Set, id vl2.NetworkID, last [3]byte) bool {
 	n, ok := nets.Network(id)
-	return ok && slices.ContainsFunc(n.Services, func(s network.Service) bool {
-		return slices.ContainsFunc(s.Addresses, func(a netip.Addr) bool { return a.Is6() && [3]byte(a.AsSlice()[13:]) == last })
-	})
+	if !ok {
+		return false
+	}
+	matches := func(a netip.Addr) bool {
+		b := a.As16()
+		return a.Is6() && [3]byte(b[13:]) == last
+	}
+	for i := range n.GatewayRoutes {
+		if target := n.GatewayRoutes[i].Target; target.Addr().Is6() {
+			if _, link := n.Prober(target.Addr()); matches(link) || matches(n.NextHop(target)) {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(n.Services, func(s network.Service) bool { return slices.ContainsFunc(s.Addresses, matches) })
 }

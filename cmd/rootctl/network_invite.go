@@ -132,6 +132,11 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 		if slices.ContainsFunc(v.GatewayTo, func(p netip.Prefix) bool { return p.Bits() == 0 }) {
 			e.printf("A device uses the exit node after: zerotier-cli set %s allowDefault=1\n", n.ID)
 		}
+		isIPv6Exit := func(p netip.Prefix) bool { return p.Bits() == 0 && p.Addr().Is6() }
+		hasIPv6Exit := slices.ContainsFunc(n.GatewayRoutes, func(r admin.GatewayRoute) bool { return isIPv6Exit(r.Target) })
+		if slices.Contains(v.GatewayTo, admin.Internet) && !hasIPv6Exit && !slices.ContainsFunc(v.GatewayTo, isIPv6Exit) {
+			e.printf("Note: %s.\n", admin.ExitWithoutIPv6)
+		}
 		return
 	}
 	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)

@@ -400,7 +400,11 @@ func networkMetrics(all *metrics) {
 			states[g.State]++
 		}
 		up, back, down := states[admin.GatewayUp], states[admin.GatewayBack], states[admin.GatewayDown]
-		return list(value("up", up), value("back", back), value("down", down), value("unused", len(all)-up-back-down))
+		dropping := states[admin.GatewayNotForwarding]
+		return list(
+			value("up", up), value("back", back), value("down", down), value("not_forwarding", dropping),
+			value("unused", len(all)-up-back-down-dropping),
+		)
 	})
 	add("network_devices", gauge, "Devices of all networks, by state.", []string{"state"}, func(m *member) []sample {
 		var devices, authorized, waiting int

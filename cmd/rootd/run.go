@@ -406,6 +406,7 @@ func (m *member) wire() error {
 		Names: m.names, Forwarder: m.forwards, Log: m.log,
 	})
 	m.root.SetServices(m.services)
+	m.networks.SetFrames(m.services)
 	c.Attach(m.root, m.root.NewReceiver())
 	callSessions.Handle(c.Calls, m.handleSessions)
 	return nil

@@ -15,7 +15,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -96,20 +95,16 @@ func (m *deliveryModel) setVia(target netip.Prefix, via netip.Addr) {
 	m.via[target], m.switched[target] = via, append(m.switched[target], time.Now())
 }
 
-// followGateways takes the gateway of the LAN from the health that the leader has: the first one, unless the second one is better.
+// followGateways takes the gateway of the LAN from the leader.
 func (m *deliveryModel) followGateways(ctx context.Context) {
-	rank := map[string]int{admin.GatewayUp: 0, admin.GatewayBack: 1, admin.GatewayUnknown: 2, admin.GatewayDown: 3}
-	first, second := m.addressOf(m.pi1), m.addressOf(m.pi2)
-	for last := first; wait.For(ctx, modelLag); {
+	for last := m.addressOf(m.pi1); wait.For(ctx, modelLag); {
 		for _, h := range m.hosts {
 			running := h.running()
 			if running == nil || !running.cluster.IsLeader() {
 				continue
 			}
-			next := first
-			if gateways := running.networks.Admin().Gateways(); rank[gateways[1].State] < rank[gateways[0].State] {
-				next = second
-			}
+			chosen := running.networks.Bindings(m.id, m.users[0].id.Address)[0].Gateway
+			next := m.addresses[string(m.id.MAC(chosen))]
 			if next != last {
 				m.setVia(behindGateways, next)
 				last = next
@@ -135,10 +130,14 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 	next := kernelRoutes{via: u.routes.via}
 	next.configure(config)
 	// A request names its routes only by a digest. So a member cannot tell which of them are stale, and removes all.
-	namesStaleRoutes := !isPush && !maps.Equal(u.routes.via, m.via)
+	namesStaleRoutes := !isPush && !maps.Equal(m.resolve(u), m.via)
 	for target, via := range u.routes.via {
-		if _, stays := next.via[target]; !stays && via == m.via[target] && !namesStaleRoutes {
+		_, stays := next.via[target]
+		if !stays && via == m.via[target] && !namesStaleRoutes {
 			a.lost = append(a.lost, target)
+		}
+		if !stays && u.routes.isNextHop(via) {
+			m.Errorf("%s: device %d loses its route to %s, although it has a next hop", a.at.Format(time.TimeOnly), u.n, target)
 		}
 	}
 	m.arrivals = append(m.arrivals, a)
@@ -197,9 +196,10 @@ func (m *deliveryModel) step() {
 		to := network.Device{Network: m.id, Address: u.id.Address, Name: fmt.Sprint("name", m.rnd.Uint32())}
 		m.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceName, To: to}}})
 	case 4:
-		isIn := m.rnd.IntN(2) == 0
-		m.note(fmt.Sprint("the first gateway is plugged in: ", isIn))
-		m.plug(m.pi1, isIn)
+		out := m.rnd.IntN(3)
+		m.note(fmt.Sprint("of the gateways, only number ", out, " is unplugged"))
+		m.plug(m.pi1, out != 1)
+		m.plug(m.pi2, out != 2)
 	case 5, 6:
 		m.restart(h)
 	case 7, 8, 9:
@@ -243,12 +243,12 @@ func (m *deliveryModel) isUpToDate() bool {
 		defer u.mu.Unlock()
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return m.heldMTU[u] != m.mtu || !maps.Equal(u.routes.via, m.via)
+		return m.heldMTU[u] != m.mtu || !maps.Equal(m.resolve(u), m.via)
 	})
 }
 
 // TestDeliveryAgainstModel changes a network while packets are lost, members restart, and devices sleep or change their member. Each
-// device ends with the right configuration. None gets a push without a reason, or loses a route whose gateway stays.
+// device ends with the right configuration. None gets a push without a reason, loses a route whose gateway stays, or loses a next hop.
 func TestDeliveryAgainstModel(t *testing.T) {
 	long(t)
 	for i := range *worldDeliveries {
@@ -314,5 +314,11 @@ func TestUnknownRoutesStay(t *testing.T) {
 		})
 		time.Sleep(2 * time.Minute)
 		o.wantSwitches("after a restart and a change", 0)
+		u := o.users[1]
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		if !u.routes.isNextHop(u.routes.via[behindGateways]) {
+			o.Errorf("a Linux device has no next hop: %v", u.routes.via)
+		}
 	})
 }

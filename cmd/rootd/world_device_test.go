@@ -178,6 +178,11 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
 			d.joined.heardError(m.Code)
 		}
+	case vl1.VerbFrame:
+		if d.joined != nil {
+			d.joined.routes.hearFrame(p.Payload())
+			d.joined.forward(p.Payload())
+		}
 	case vl1.VerbNetworkCredentials:
 		if d.joined != nil {
 			d.joined.membership.Revoke(now.UnixMilli(), p.Payload())

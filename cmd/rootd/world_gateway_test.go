@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
+	"maps"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -22,7 +24,58 @@ var behindGateways = netip.MustParsePrefix("192.168.7.0/24")
 // kernelRoutes are the routes of a device. As in clients, a target that it has already keeps its gateway.
 type kernelRoutes struct {
 	via  map[netip.Prefix]netip.Addr
-	lost int // how often the route to behindGateways has gone; it does so at each switch
+	macs map[netip.Addr]string // of next hops
+	lost int                   // how often the route to behindGateways has gone, or its next hop has got another MAC: once at each switch
+}
+
+// hearFrame takes the MAC of a next hop from an announcement.
+func (k *kernelRoutes) hearFrame(payload []byte) {
+	const arpReply = "\x08\x06\x00\x01\x08\x00\x06\x04\x00\x02"
+	arp, isReply := bytes.CutPrefix(payload[8:], []byte(arpReply))
+	if !isReply {
+		return
+	}
+	mac, hop := string(arp[:6]), netip.AddrFrom4([4]byte(arp[6:]))
+	if old, known := k.macs[hop]; known && old != mac && hop == k.via[behindGateways] {
+		k.lost++
+	}
+	if k.macs == nil {
+		k.macs = map[netip.Addr]string{}
+	}
+	k.macs[hop] = mac
+}
+
+func (l *laptop) setForwarding(isOn bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.forwards = isOn
+}
+
+// forward answers a ping in the name of a host behind the device. The lock of the device is held.
+func (l *laptop) forward(payload []byte) {
+	if !l.forwards || string(payload[8:10]) != "\x08\x00" {
+		return
+	}
+	answer := slices.Clone(payload)
+	ping, pong := payload[10:], answer[10:]
+	copy(pong[12:16], ping[16:20])
+	copy(pong[16:20], ping[12:16])
+	pong[8], pong[20] = 63, 0 // the TTL, and the type of ICMP
+	l.send(append(l.packet(vl1.VerbFrame), answer...), vl1.SuiteSalsa)
+}
+
+// isNextHop reports whether a via was announced.
+func (k *kernelRoutes) isNextHop(via netip.Addr) bool { return k.macs[via] != "" }
+
+// resolve returns the routes of a device with the address of a gateway in place of each next hop. The lock of the device is held.
+func (o *office) resolve(u *laptop) map[netip.Prefix]netip.Addr {
+	routes := maps.Clone(u.routes.via)
+	for target, via := range routes {
+		if address, known := o.addresses[u.routes.macs[via]]; known {
+			routes[target] = address
+		}
+	}
+	return routes
 }
 
 func (k *kernelRoutes) configure(config vl2.Dictionary) {
@@ -49,11 +102,12 @@ func (k *kernelRoutes) configure(config vl2.Dictionary) {
 	k.via = next
 }
 
-// office has two gateways and three other devices. Each member serves some.
+// office has two gateways and three other devices. Each member serves some. The first user takes no next hops, and the others do.
 type office struct {
 	*lan
-	pi1, pi2 *laptop
-	users    []*laptop
+	pi1, pi2  *laptop
+	users     []*laptop
+	addresses map[string]netip.Addr // of the gateways, by MAC
 
 	mu        sync.Mutex // guards unplugged
 	unplugged map[netip.Addr]bool
@@ -62,13 +116,18 @@ type office struct {
 func (l *lan) office() *office {
 	l.Helper()
 	o := &office{lan: l, unplugged: map[netip.Addr]bool{}}
-	join := func(n int) *laptop {
+	join := func(n int, os string) *laptop {
 		d := l.device(l.hosts[n%len(l.hosts)], false)
 		d.hasStandby = true
-		joined, _ := l.joinAs(d)
+		joined, _ := l.joinWithOS(d, os)
 		return joined
 	}
-	o.pi1, o.pi2, o.users = join(0), join(1), []*laptop{join(0), join(1), join(2)}
+	const linux = "linux/x86_64"
+	o.pi1, o.pi2, o.users = join(0, linux), join(1, linux), []*laptop{join(0, "windows/x86_64"), join(1, linux), join(2, linux)}
+	o.addresses = map[string]netip.Addr{}
+	for _, g := range []*laptop{o.pi1, o.pi2} {
+		o.addresses[string(l.id.MAC(g.id.Address))] = o.addressOf(g)
+	}
 	route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{o.pi1.id.Address, o.pi2.id.Address}}
 	l.change(&fsm.Network{Change: network.Change{
 		Set: network.NetworkGatewayRoutes, To: network.Network{ID: l.id, GatewayRoutes: []network.GatewayRoute{route}},
@@ -112,7 +171,7 @@ func (o *office) await(gateway *laptop, limit time.Duration) {
 		return !slices.ContainsFunc(o.users, func(u *laptop) bool {
 			u.mu.Lock()
 			defer u.mu.Unlock()
-			return u.routes.via[behindGateways] != d.Addresses[0]
+			return o.resolve(u)[behindGateways] != d.Addresses[0]
 		})
 	})
 }
@@ -162,15 +221,83 @@ func TestGatewayFailsAndReturns(t *testing.T) {
 		}
 		o.wantSwitches("while the first gateway flaps", 1)
 		o.plug(o.pi1, true)
-		o.await(o.pi1, 8*time.Minute+10*time.Second)
-		time.Sleep(10 * time.Second)
-		o.wantSwitches("after it has stayed well", 1)
+		time.Sleep(8*time.Minute + 20*time.Second)
+		o.wantSwitches("after it has stayed well", 0)
 		r.got("/all device.gateway_up")
 
-		o.pi1.device.mu.Lock()
-		o.pi1.joined = nil // it runs on, but has left the network
-		o.pi1.device.mu.Unlock()
-		o.await(o.pi2, 20*time.Second)
+		o.pi2.device.mu.Lock()
+		o.pi2.joined = nil // it runs on, but has left the network
+		o.pi2.device.mu.Unlock()
+		o.await(o.pi1, 20*time.Second)
+	})
+}
+
+func TestGatewayStopsForwarding(t *testing.T) {
+	inOffice(t, 1, func(o *office) {
+		forward := func(first, second bool, lasts time.Duration) {
+			o.pi1.setForwarding(first)
+			o.pi2.setForwarding(second)
+			time.Sleep(lasts)
+		}
+		forward(true, true, 20*time.Second)
+		forward(false, false, 30*time.Second)
+		forward(true, true, 20*time.Second)
+		o.wantSwitches("after the hosts behind both were off", 0)
+		forward(false, true, 9*time.Second)
+		o.await(o.pi2, time.Second)
+		if state := o.stateOf(o.pi1); state != admin.GatewayNotForwarding {
+			o.Errorf("the gateway is %s", state)
+		}
+		forward(true, true, 90*time.Second)
+		o.wantSwitches("after the first one forwards again", 1)
+		if state := o.stateOf(o.pi1); state != admin.GatewayUp {
+			o.Errorf("the gateway is %s", state)
+		}
+	})
+}
+
+func (o *office) setRoutes(routes ...network.GatewayRoute) {
+	o.change(&fsm.Network{Change: network.Change{Set: network.NetworkGatewayRoutes, To: network.Network{ID: o.id, GatewayRoutes: routes}}})
+}
+
+func TestDevicesLeaveASpareAfterTheHoldDown(t *testing.T) {
+	inOffice(t, 1, func(o *office) {
+		o.setRoutes(network.GatewayRoute{
+			Target: behindGateways, Through: []vl1.Address{o.pi1.id.Address}, Else: []vl1.Address{o.pi2.id.Address},
+		})
+		o.plug(o.pi1, false)
+		o.await(o.pi2, 4*time.Second)
+		o.plug(o.pi1, true)
+		time.Sleep(55 * time.Second)
+		o.wantSwitches("during the hold-down", 1)
+		o.await(o.pi1, 15*time.Second)
+	})
+}
+
+// TestDefaultRouteOutlivesItsExitNodes: without an exit node, the route stays until an operator removes it, also through a restart.
+func TestDefaultRouteOutlivesItsExitNodes(t *testing.T) {
+	inOffice(t, 1, func(o *office) {
+		wantRoute := func(when string, want bool) {
+			time.Sleep(70 * time.Second)
+			for _, u := range o.users {
+				u.mu.Lock()
+				if u.routes.via[internet].IsValid() != want {
+					o.Errorf("%s: device %d has %v", when, u.n, u.routes.via)
+				}
+				u.mu.Unlock()
+			}
+		}
+		o.setRoutes(network.GatewayRoute{Target: internet, Through: []vl1.Address{o.pi1.id.Address}})
+		wantRoute("with an exit node", true)
+		o.changeAt(o.hosts[0], o.pi1.authorized(false))
+		wantRoute("after its access has ended", true)
+		o.changeAt(o.hosts[0], o.pi1.forgotten())
+		o.hosts[0].kill()
+		o.hosts[0].start()
+		o.settle()
+		wantRoute("after it is forgotten", true)
+		o.setRoutes()
+		wantRoute("after the route is removed", false)
 	})
 }
 
@@ -264,9 +391,9 @@ func TestNoSwitchInLoss(t *testing.T) {
 	long(t)
 	inOffice(t, 3, func(o *office) {
 		rnd := rand.New(rand.NewPCG(o.seed, 56))
-		o.dropAlso(func(_, _ netip.Addr) bool { return rnd.IntN(100) < 2 })
-		time.Sleep(10 * time.Minute)
-		o.wantSwitches("with 2 % loss", 0)
+		o.dropAlso(func(_, _ netip.Addr) bool { return rnd.IntN(100) < 5 })
+		time.Sleep(time.Hour)
+		o.wantSwitches("with 5 % loss", 0)
 
 		o.dropAlso(func(from, to netip.Addr) bool {
 			isUser := func(u *laptop) bool { return u.addr.Addr() == from || u.addr.Addr() == to }

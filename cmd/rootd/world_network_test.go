@@ -34,6 +34,8 @@ type laptop struct {
 	lowBandwidth     bool          // it asks only every 64 minutes
 	revision         uint64        // of the configuration
 	routes           kernelRoutes
+	forwards         bool                                     // the hosts behind it answer pings
+	os               string                                   // as its requests name it; "": they name none
 	watch            func(config vl2.Dictionary, isPush bool) // is called before a configuration is applied; may be nil
 }
 
@@ -82,6 +84,9 @@ func (l *laptop) renew() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	metadata := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("revr", 1)
+	if l.os != "" {
+		metadata = metadata.AppendText("o", l.os)
+	}
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
 	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, l.revision), uint64(l.configured))
 	l.send(vl1.AppendNetworkConfigRequest(l.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}), vl1.SuiteSalsa)
@@ -150,7 +155,13 @@ func (l *lan) join(h *host) (*laptop, time.Duration) {
 // joinAs is join for a device that exists.
 func (l *lan) joinAs(device *device) (*laptop, time.Duration) {
 	l.Helper()
-	d, h := &laptop{device: device, in: l.id}, device.at
+	return l.joinWithOS(device, "")
+}
+
+// joinWithOS is joinAs for a device that names its system.
+func (l *lan) joinWithOS(device *device, os string) (*laptop, time.Duration) {
+	l.Helper()
+	d, h := &laptop{device: device, in: l.id, os: os}, device.at
 	d.mu.Lock()
 	d.joined = d
 	d.mu.Unlock()

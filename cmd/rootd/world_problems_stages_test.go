@@ -445,6 +445,11 @@ func networkStages() map[*problem.Kind]stage {
 			o := l.office()
 			o.plug(o.pi1, false)
 		}),
+		problem.GatewayNotForwarding: causedAlone(func(l *lan) {
+			o := l.office()
+			o.pi2.setForwarding(true)
+			o.await(o.pi2, 2*time.Minute)
+		}),
 		problem.ServiceTargetDown: injected("members connect to targets through the real network"),
 	}
 }

@@ -143,8 +143,15 @@ func (w *Writer) Network(index uint64, now int64, c *Change) error {
 			return err
 		}
 	}
+	next.Hops = w.keptHops(next, func(ip netip.Addr) bool {
+		_, isService := next.Service(ip)
+		return isService
+	})
 	if err := w.checkAddresses(next, old); err != nil {
 		return err
+	}
+	if w.level >= NextHopLevel {
+		next = w.s.withHops(next, now)
 	}
 	if known && string(appendNetwork(nil, next)) == string(appendNetwork(nil, old.Network)) {
 		return nil
@@ -275,6 +282,7 @@ func (w *Writer) device(c *DeviceChange) error {
 	if err := d.check(); err != nil {
 		return err
 	}
+	w.yieldHops(n.Network, d)
 	if err := w.checkUnused(d); err != nil {
 		return err
 	}

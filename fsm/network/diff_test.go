@@ -131,7 +131,8 @@ func TestEveryFieldOfADeviceIsCompared(t *testing.T) {
 
 func TestEveryFieldOfANetworkIsCompared(t *testing.T) {
 	prepare := func(n *Network) { n.Services[0].Forwards[0].Protocol = TCP }
-	checkEveryField(t, prepare, appendNetwork, DiffNetworks, "ID", "Created", "Revision", "Changed", "PublicBy")
+	checkEveryField(t, prepare, appendNetwork, DiffNetworks, "ID", "Created", "Revision", "Changed", "PublicBy",
+		"Hops.Target", "Hops.Address", "Hops.Added") // they follow from the routes
 }
 
 func TestStatesOfADevice(t *testing.T) {

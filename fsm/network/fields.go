@@ -216,6 +216,7 @@ var networkFields = []field[Network]{
 		shownAs("removed values of tags", retiredTagsText).withBrief(briefRetiredTags),
 	},
 	{0, AuthorsLevel, func(w *wire, n *Network) { w.text(&n.PublicBy) }, hiddenNetworkField},
+	{0, NextHopLevel, func(w *wire, n *Network) { list(w, &n.Hops, (*wire).hop) }, hiddenNetworkField},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{

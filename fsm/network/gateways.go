@@ -16,6 +16,9 @@ const GatewaysLevel = 5
 // RangesLevel is the feature level of the options of a [GatewayRoute], and of the decisions about ranges that meet.
 const RangesLevel = 6
 
+// NextHopLevel is the feature level of virtual next hops, of default routes without a gateway, and of the checks of gateways.
+const NextHopLevel = 6
+
 // Limits of one [GatewayRoute].
 const (
 	MaxGateways = 16
@@ -34,6 +37,9 @@ type GatewayRoute struct {
 	LANs    []netip.Prefix // the subnets of the gateways; none: see [GatewayRoute.Subnets]
 	Inside  []string       // names, tags and groups of the devices that are in the LAN whenever they are at the site
 	Outside []string       // the same of those that never are
+
+	// Probe is a host in Target that members ping through each gateway; invalid: they choose one. It needs [NextHopLevel].
+	Probe netip.Addr
 }
 
 // Words returns all names, tags and groups in the route.
@@ -131,6 +137,8 @@ func (r *GatewayRoute) check() error {
 		return refuse("it has no gateway")
 	case len(gateways) > MaxGateways:
 		return refuse("it has %d gateways, at most %d", len(gateways), MaxGateways)
+	case r.Probe.IsValid() && (!r.Target.Contains(r.Probe) || !r.Probe.IsGlobalUnicast()):
+		return refuse("%s cannot be probed, because it is not a host in that range", r.Probe)
 	case len(r.For) > maxAudience:
 		return refuse("it is for %d names, at most %d: use a tag or a group", len(r.For), maxAudience)
 	case len(r.Inside) > maxAudience, len(r.Outside) > maxAudience:
@@ -166,6 +174,17 @@ var routeOptions = []field[GatewayRoute]{
 	{code: func(w *wire, r *GatewayRoute) { list(w, &r.LANs, (*wire).prefix) }},
 	{code: func(w *wire, r *GatewayRoute) { list(w, &r.Inside, (*wire).string) }},
 	{code: func(w *wire, r *GatewayRoute) { list(w, &r.Outside, (*wire).string) }},
+	{code: (*wire).probe},
+}
+
+func (w *wire) probe(r *GatewayRoute) {
+	if w.none(!r.Probe.IsValid()) {
+		return
+	}
+	w.ip(&r.Probe)
+	if !r.Probe.IsValid() {
+		w.fail("empty address of a probe")
+	}
 }
 
 func (w *wire) routeOptions(r *GatewayRoute) {

@@ -55,6 +55,7 @@ type Network struct {
 	AssignV4, AssignV6, RFC4193, SixPlane bool
 	Routes                                []vl2.Route
 	GatewayRoutes                         []GatewayRoute
+	Hops                                  []Hop // the state machine derives them from GatewayRoutes
 	Pools                                 []Pool
 	Rules                                 []byte       // as [vl2.AppendRules] writes them; without any, no frame passes
 	Capabilities                          []Capability // ascending by ID

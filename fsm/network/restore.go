@@ -102,6 +102,8 @@ func (w *Writer) restore(n *Network, from *Set, readmit bool) {
 	for _, d := range changed {
 		w.putDevice(d)
 	}
+	stored, _ := w.s.Network(n.ID)
+	w.updateHops(stored.Network) // a state from before [NextHopLevel] has none
 }
 
 // restored returns the new record of a device that is in the earlier state. old is its current record, or nil.

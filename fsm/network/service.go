@@ -224,7 +224,10 @@ func (w *Writer) checkAddresses(n *Network, before *Entry) error {
 					continue
 				}
 			}
-			if h, taken := w.s.Holder(n.ID, ip); taken {
+			if hop, isHop := n.HopAt(ip); isHop {
+				return hop.refusal()
+			}
+			if h, taken := w.s.Holder(n.ID, ip); taken && h != cluster { // the cluster has it if a hop has just given it up
 				return fmt.Errorf("%w address %s of service %s: device %s has it", ErrInvalid, ip, s.Name, h)
 			}
 			if n.Reaches(ip) {
@@ -328,9 +331,12 @@ func (n *Network) UsualForRouter(ip netip.Addr) bool {
 	return firstOrLast || ip.Is4() && (ip.As4()[3] == 1 || ip.As4()[3] == 254)
 }
 
-// mentions reports whether the network's settings use an address for a service, a DNS server or a gateway.
+// mentions reports whether the network's settings use an address for a service, a DNS server, a gateway or a hop.
 func (n *Network) mentions(ip netip.Addr) bool {
 	_, own := n.Service(ip)
+	if _, isHop := n.HopAt(ip); isHop {
+		return true
+	}
 	resolves := func(text string) bool { a, err := netip.ParseAddrPort(text); return err == nil && a.Addr() == ip }
 	return own || slices.Contains(n.DNSServers, ip) || slices.ContainsFunc(n.Resolvers, resolves) || slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Via == ip })
 }

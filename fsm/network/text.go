@@ -201,6 +201,9 @@ func gatewayRoutesText(n *Network) string {
 		if len(r.Outside) > 0 {
 			text += " outside " + strings.Join(r.Outside, " and ")
 		}
+		if r.Probe.IsValid() {
+			text += " probe " + r.Probe.String()
+		}
 		return text
 	})
 }

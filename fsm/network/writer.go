@@ -111,6 +111,9 @@ func (w *Writer) putNetwork(n *Network) {
 			w.s.holders.ReplaceOrInsert(holderItem{n.ID, ip.As16(), cluster})
 		}
 	}
+	for _, h := range n.Hops {
+		w.s.holders.ReplaceOrInsert(holderItem{n.ID, h.Address.As16(), cluster})
+	}
 	e.full = &fullPools{}
 	w.s.sum.add(n.hash())
 	w.s.networks.ReplaceOrInsert(e)
@@ -118,7 +121,11 @@ func (w *Writer) putNetwork(n *Network) {
 	w.touch()
 }
 
+// unlinkServices releases the addresses that the cluster has in a network: those of services, and the hops.
 func (w *Writer) unlinkServices(n *Network) {
+	for _, h := range n.Hops {
+		w.free(n.ID, h.Address, cluster)
+	}
 	for i := range n.Services {
 		for _, ip := range n.Services[i].Addresses {
 			w.free(n.ID, ip, cluster)
@@ -363,6 +370,9 @@ func (w *Writer) checkUnused(d *Device) error {
 		h, ok := w.s.Holder(d.Network, ip)
 		if ok && h == cluster {
 			n, _ := w.s.Network(d.Network)
+			if hop, isHop := n.HopAt(ip); isHop {
+				return hop.refusal()
+			}
 			s, _ := n.Service(ip)
 			return fmt.Errorf("%w address %s: service %s of network %s has it", ErrInvalid, ip, s.Name, d.Network)
 		}

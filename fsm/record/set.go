@@ -20,6 +20,9 @@ const (
 // Gateways is the collection with the health of the gateways of networks.
 const Gateways = "gateways"
 
+// HopUsers is the collection with the devices whose routes lead to virtual next hops.
+const HopUsers = "hop-users"
+
 // Record is one row of the table. It is immutable once it is in a [Set].
 type Record struct {
 	Collection string

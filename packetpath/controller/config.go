@@ -21,6 +21,7 @@ type recipient struct {
 	plain  bool        // its software has no rules engine
 	checks []*why.Flow // that test it at the moment
 	routes *routeState // nil or [noGateways]: those of the network
+	hops   hopConfig
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
@@ -45,6 +46,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if to.routes != nil && to.routes != noGateways {
 		c.Routes = to.routes.routes
 	}
+	c.Routes = to.hops.withRoutes(c.Routes)
 	if !n.NoBroadcast {
 		c.Flags |= vl2.FlagBroadcast
 	}
@@ -55,10 +57,11 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
 	} else {
-		c.Rules, _ = withChecks(c.Rules, d.Address, to.checks)
+		c.Rules, _ = withChecks(to.hops.withRules(c.Rules), d.Address, to.checks)
 		tags, capabilities := credentials(n.Network, d, &issue, signer)
 		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}
+	addresses = append(slices.Clip(addresses), to.hops.owned...)
 	for id := uint32(1); len(addresses) > 0 && id <= vl2.MaxOwnerships; id++ {
 		ips := owned(addresses[:min(len(addresses), vl2.MaxThings)])
 		addresses = addresses[len(ips):]

@@ -15,6 +15,7 @@
 //	shutout.go       lists the devices whose certificates must be revoked
 //	revoke.go        sends and repeats revocations
 //	reroute.go       makes a running device take another gateway for a route; route_history.go is for one whose routes are unknown
+//	next_hops.go     gives a device virtual next hops; hop_users.go logs which devices have them, hop_config.go adds what they need
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       the devices that ask this member; presence.go collects those of all members
@@ -42,6 +43,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/gateway"
@@ -80,6 +82,7 @@ type Controller struct {
 	names    *names.Names       // nil: none
 	forwards *forward.Forwarder // of this member; nil: none
 	signIn   SignInPage         // nil: none
+	frames   Frames             // nil: none
 
 	clock   clock
 	known   chan *packetpath.NetworkRequest // from authorized devices
@@ -104,6 +107,7 @@ type Controller struct {
 	rerouter     rerouter
 	history      routeHistory
 	health       gateway.HealthCache
+	hopUsers     chan record.Record
 	lans         lanTable
 	addressLists chan pushedAddresses
 
@@ -144,6 +148,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluste
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
 		confirmations: make(chan confirmation, knownQueue),
 		addressLists:  make(chan pushedAddresses, addressListQueue),
+		hopUsers:      make(chan record.Record, hopUserQueue),
 	}
 	c.presence = &presence{view: view, cluster: cl, devices: &c.devices, clones: &c.clones, root: &c.root, messages: c.messages}
 	c.admin = netadmin.New(netadmin.Options{Root: self, View: view, Log: log, Cluster: cl, Presence: c.presence, Logger: out})
@@ -201,12 +206,13 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	if c.cluster != nil {
 		wg.Go(func() { c.admin.Run(ctx) })
 		wg.Go(func() { c.compareWithMembers(ctx) })
+		wg.Go(func() { c.logHopUsers(ctx) })
 		wg.Go(func() { c.monitor.Run(ctx, monitoredDevices{root, root.NewMessenger(), c}) })
 	}
 	wg.Wait()
 }
 
-func (w *worker) request(q *packetpath.NetworkRequest) {
+func (w *worker) request(ctx context.Context, q *packetpath.NetworkRequest) {
 	state := w.view.State()
 	nets := state.Networks
 	signer := w.signer(q.Network)
@@ -239,26 +245,30 @@ func (w *worker) request(q *packetpath.NetworkRequest) {
 	default:
 		w.remind(q, seen)
 		to := &recipient{id: q.Device, record: d.At(now), state: state, plain: !q.RulesEngine}
-		w.answer(q, n, to, seen, signer)
+		w.answer(ctx, q, n, to, seen, signer)
 		atomic.AddUint64(&w.counters.Answered, 1)
 	}
 }
 
 // answer sends a configuration to the device that has asked for it.
-func (w *worker) answer(q *packetpath.NetworkRequest, n *network.Entry, to *recipient, seen *device, signer *vl1.SecretIdentity) {
-	wanted, isOnsite := w.routesOf(to.state, n, to.record)
+func (w *worker) answer(
+	ctx context.Context, q *packetpath.NetworkRequest, n *network.Entry, to *recipient, seen *device, signer *vl1.SecretIdentity,
+) {
+	plan := w.planRoutes(to.state, n, to.record, seen)
 	key := deviceKey{n.ID, q.Device.Address}
-	to.routes = w.rerouter.forAnswer(seen, &q.Request, n.Network, wanted, func() [][]vl2.Route {
-		earlier, _ := w.earlierRoutes(to.state, key, wanted)
+	to.routes = w.rerouter.forAnswer(seen, &q.Request, n.Network, &plan, func() [][]vl2.Route {
+		earlier, _ := w.earlierRoutes(to.state, key, plan.direct)
 		return earlier
 	})
 	update := to.routes.updateID(rand.Uint32() | 1)
 	vl2.Chunks(n.ID, update, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
+	w.noteHopUser(key, &plan, to.routes)
+	w.announceHops(ctx, key, &plan)
 	if to.routes.interim { // devices confirm only pushes
 		w.deliveries.toDevice(key, reasonReroute, 0, time.Now())
 	}
-	if isOnsite {
+	if plan.isOnsite {
 		w.askForAddresses(to.state, n, q.Device.Address)
 	}
 }

@@ -24,6 +24,8 @@ type device struct {
 	android atomic.Bool
 	removal atomic.Uint32 // a [gateway.Removal]
 
+	hopSupport atomic.Uint32 // a [hopSupport]
+
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
 	nextCall   atomic.Int64 // the same: when the roll call may call it again
 	calls      atomic.Int32 // of the roll call, without an answer
@@ -141,6 +143,7 @@ func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d.plain.Store(!q.RulesEngine)
 	d.android.Store(strings.HasPrefix(q.System, "android/"))
 	d.removal.Store(uint32(gateway.RemovalOn(q.System)))
+	d.hopSupport.Store(uint32(hopSupportOf(q.System)))
 	return d
 }
 

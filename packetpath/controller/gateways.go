@@ -59,4 +59,10 @@ func (m monitoredDevices) AskForCertificate(k gateway.Key) bool {
 	return m.PushRefusal(k.Device, k.Network, vl1.ErrorNeedMembership)
 }
 
+func (m monitoredDevices) SendProbe(p gateway.Probe) {
+	if m.controller.frames != nil {
+		m.controller.frames.SendProbe(p)
+	}
+}
+
 func (m monitoredDevices) ExpectCertificates() { m.controller.expectCertificates() }

@@ -64,7 +64,7 @@ func (w *worker) deliver(ctx context.Context, a *attempt) {
 	case signer == nil:
 		w.deliveries.end(a)
 	case known && d.HasAccess(w.date()) && d.HasKey && !onlyRefusal: // without a key, it has never sent a request
-		w.pushConfiguration(a, state, d, signer)
+		w.pushConfiguration(ctx, a, state, d, signer)
 	case a.reasons.has(reasonDeletion):
 		w.pushDeletion(a, signer)
 	case a.reasons.has(reasonRefusal):
@@ -78,14 +78,20 @@ func (w *worker) deliver(ctx context.Context, a *attempt) {
 // unknownRoutesPause is the pause between two attempts while this member waits to learn the routes of a device.
 const unknownRoutesPause = 500 * time.Millisecond
 
-func (w *worker) pushConfiguration(a *attempt, state *fsm.State, d *network.Device, signer *vl1.SecretIdentity) {
+func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.State, d *network.Device, signer *vl1.SecretIdentity) {
 	n, _ := state.Networks.Network(a.network)
 	now, seen := w.date(), w.devices.get(a.deviceKey)
 	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: d.At(now), state: state, plain: seen.plain.Load()}
-	wanted, isOnsite := w.routesOf(state, n, to.record)
-	held := w.heldRoutes(seen, state, n, to.record, wanted)
+	plan := w.planRoutes(state, n, to.record, seen)
+	w.announceHops(ctx, a.deviceKey, &plan) // for most switches, the device needs nothing else
+	held := w.heldRoutes(seen, state, n, to.record, &plan)
 	switch {
-	case a.reasons.onlyRoutes() && held.areRight(wanted):
+	case a.reasons.onlyRoutes() && held.areRight(plan.toward(held.routes)):
+		seen.unknownSince.Store(0) // the device may ask another member meanwhile, so a later push must wait in full
+		w.deliveries.end(a)
+		return
+	case held.awaitsRequest && w.out.IsElsewhere(a.device): // its requests go there, so the wait would end without one
+		w.rerouter.forget(seen)
 		w.deliveries.end(a)
 		return
 	case held.awaitsRequest:
@@ -99,7 +105,8 @@ func (w *worker) pushConfiguration(a *attempt, state *fsm.State, d *network.Devi
 		}
 	}
 	w.callBeforePush(seen, a.deviceKey)
-	to.routes = w.rerouter.forPush(seen, held, wanted)
+	to.routes = w.rerouter.forPush(seen, held, &plan)
+	w.noteHopUser(a.deviceKey, &plan, to.routes)
 	sent := true
 	vl2.Chunks(a.network, to.routes.updateID(a.update), w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
 		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent
@@ -113,7 +120,7 @@ func (w *worker) pushConfiguration(a *attempt, state *fsm.State, d *network.Devi
 	if !a.isRetry && to.routes.takes > 0 && w.monitor != nil {
 		w.monitor.AllowSilence(a.device, to.routes.takes)
 	}
-	if isOnsite && !a.isRetry && !a.reasons.has(reasonCheck) {
+	if plan.isOnsite && !a.isRetry && !a.reasons.has(reasonCheck) {
 		w.askForAddresses(state, n, a.device)
 	}
 	w.deliveries.sent(a, to.routes.takes, time.Now())

@@ -7,7 +7,7 @@ type reason uint8
 
 const (
 	reasonReroute         reason = iota // the device has not got the routes that it should have after an interim step
-	reasonGateway                       // a gateway or a route has changed, so the routes of some devices may differ
+	reasonGateway                       // a gateway or a route has changed, so the routes or the next hops of some devices may differ
 	reasonDevice                        // the record of the device has changed
 	reasonDeviceTags                    // the same, and the policy gives it other tags
 	reasonRefusal                       // it is no longer in the network
@@ -52,7 +52,7 @@ var (
 	checkRetries = seconds(0.5, 0.5, 0.5, 0.5, 0.5, 0.5)
 
 	// A device that is between two members misses a push, and a member often fails together with a gateway. So members look for such
-	// devices until each of them has asked by itself.
+	// devices until each of them has asked by itself. Each round also repeats the announcement of next hops.
 	gatewayRounds = seconds(1, 2, 3, 4.5, 7, 10, 15, 23, 34, 51, 60)
 	// A device shows its tags to another one once after each configuration. The other one ignores them if it has got some in the last
 	// second, as after two quick changes. A new right would then wait up to a minute.

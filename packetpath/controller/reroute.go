@@ -11,6 +11,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
+// This file is for the routes that lead to the address of a gateway; next_hops.go has the faster way.
+//
 // A client knows its routes by their target alone. If a configuration gives a target another gateway, the system keeps the old one for
 // good. So the target must leave the configuration first:
 //
@@ -78,8 +80,11 @@ func (d *routeState) holds(routes []vl2.Route) bool {
 
 // conflicts reports whether the device would ignore a route, because it may have another way to the target.
 func (d *routeState) conflicts(r vl2.Route) bool {
-	if d == nil || d.unknown {
-		return gateway.HasGateway(r)
+	switch {
+	case isDeadEnd(r): // the route that the device keeps leads nowhere either
+		return false
+	case d == nil || d.unknown: // such a device gets a next hop only if the log shows that it has no other: see [routePlan.toward]
+		return isDirect(r)
 	}
 	differs := func(held vl2.Route) bool { return held.Target == r.Target && held.Via != r.Via }
 	return slices.ContainsFunc(d.routes, differs) || slices.ContainsFunc(d.earlier, differs)
@@ -218,23 +223,28 @@ func (r *rerouter) heldBy(q *vl2.Request, n *network.Network, last *routeState, 
 	return unsure.orElse(last)
 }
 
-// forAnswer returns the routes that answer a request.
-func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, wanted []vl2.Route, earlier func() [][]vl2.Route) *routeState {
+// forAnswer returns the routes that answer a request. earlier returns the other direct routes that the device had lately.
+func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, plan *routePlan, earlier func() [][]vl2.Route) *routeState {
 	seen.unknownSince.Store(0)
-	if q.Revision>>32 == 0 && !slices.ContainsFunc(wanted, gateway.HasGateway) {
+	if q.Revision>>32 == 0 && !slices.ContainsFunc(plan.direct, gateway.HasGateway) {
 		if seen.routes.Load() == noGateways || seen.routes.CompareAndSwap(nil, noGateways) {
 			return noGateways // the usual case takes no lock
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := r.heldBy(q, n, seen.routes.Load(), wanted, earlier).next(wanted)
+	others := func() [][]vl2.Route { return plan.forms(append(earlier(), plan.direct)) }
+	held := r.heldBy(q, n, seen.routes.Load(), plan.asLogged(plan.direct), others)
+	next := held.next(plan.toward(held))
 	seen.routes.Store(next)
 	return next
 }
 
 // forRefusal notes the routes of a device that is refused. Its client keeps them, and misses every switch until it is let in again.
 func (r *rerouter) forRefusal(seen *device, q *vl2.Request) {
+	if q.Revision == 0 { // it has no configuration, so the push that lets it in can have next hops
+		seen.routes.CompareAndSwap(nil, noGateways)
+	}
 	digest, last := uint32(q.Revision>>32), seen.routes.Load()
 	if digest == 0 || last != nil && (last.unknown || last.digest == digest) {
 		return
@@ -245,14 +255,14 @@ func (r *rerouter) forRefusal(seen *device, q *vl2.Request) {
 }
 
 // forPush returns the routes of a push.
-func (r *rerouter) forPush(seen *device, held *knowledge, wanted []vl2.Route) *routeState {
+func (r *rerouter) forPush(seen *device, held *knowledge, plan *routePlan) *routeState {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := held.routes
 	if stored := seen.routes.Load(); stored != held.stored { // a request or a confirmation has come meanwhile
 		last = stored
 	}
-	next := last.next(wanted)
+	next := last.next(plan.toward(last))
 	seen.routes.Store(next)
 	seen.unknownSince.Store(0)
 	return next

@@ -88,7 +88,7 @@ type member struct {
 // push presumes nothing of a device whose routes are unknown.
 func (m *member) push(n *network.Network) *routeState {
 	stored := m.seen.routes.Load()
-	return m.forPush(&m.seen, &knowledge{routes: stored, stored: stored}, n.Routes)
+	return m.forPush(&m.seen, &knowledge{routes: stored, stored: stored}, &routePlan{direct: n.Routes})
 }
 
 // TestLostConfigurations changes routes while messages are lost, members restart, and the device moves between members. Once two requests
@@ -122,7 +122,7 @@ func TestLostConfigurations(t *testing.T) {
 		}
 		ask := func(answered bool) {
 			m := members[home]
-			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, n.Routes, noEarlierRoutes)
+			d := m.forAnswer(&m.seen, &vl2.Request{Revision: client.revision}, n, &routePlan{direct: n.Routes}, noEarlierRoutes)
 			if answered {
 				client.configure(n, d)
 			}
@@ -149,7 +149,7 @@ func TestLostConfigurations(t *testing.T) {
 				push()
 				n = &network.Network{ID: n.ID, Revision: n.Revision + 1, Routes: before.Routes}
 				missElsewhere()
-				client.configure(n, m.forAnswer(&m.seen, late, n, n.Routes, noEarlierRoutes))
+				client.configure(n, m.forAnswer(&m.seen, late, n, &routePlan{direct: n.Routes}, noEarlierRoutes))
 			case event == 5:
 				history = append(history, "asks or is pushed to")
 				if ask(arrives()); arrives() {
@@ -173,7 +173,8 @@ func TestLostConfigurations(t *testing.T) {
 
 func TestUpgradeLeavesRoutesAlone(t *testing.T) {
 	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, "0.0.0.0/0 via 10.1.0.1")}
-	if d := new(rerouter).forAnswer(new(device), &vl2.Request{Revision: 7}, n, n.Routes, noEarlierRoutes); d.interim || d.pending {
+	d := new(rerouter).forAnswer(new(device), &vl2.Request{Revision: 7}, n, &routePlan{direct: n.Routes}, noEarlierRoutes)
+	if d.interim || d.pending {
 		t.Errorf("a device with the configuration of an older version gets %+v", d)
 	}
 }
@@ -183,7 +184,7 @@ func TestRequestNamesOtherRoutes(t *testing.T) {
 	const exit, lan = "0.0.0.0/0 via 10.1.0.1", "192.168.7.0/24 via 10.1.0.2"
 	n := &network.Network{ID: 1, Revision: 7, Routes: routesOfText(t, exit+", "+lan)}
 	q := &vl2.Request{Revision: holding(routesOfText(t, exit)).revision(n)}
-	if d := new(rerouter).forAnswer(new(device), q, n, n.Routes, noEarlierRoutes); d.interim {
+	if d := new(rerouter).forAnswer(new(device), q, n, &routePlan{direct: n.Routes}, noEarlierRoutes); d.interim {
 		t.Errorf("the device gets an interim step with %v", d.routes)
 	}
 }

@@ -14,6 +14,7 @@ import (
 // must not remove a route to be safe, because the user of an exit node would send to the internet directly. It must not overwrite a stale
 // route either, because the client would keep the old gateway while its requests name the new one. So:
 //
+//	the log shows that its routes lead to next hops            a push is safe
 //	the gateway of the device has changed in the last minute   the member switches it
 //	a failure in the last hour, or a choice by distance        pushes wait for its request, which comes within a minute
 //	otherwise                                                  pushes wait for a few seconds; then it must have the wanted routes
@@ -141,18 +142,38 @@ func (k *knowledge) areRight(wanted []vl2.Route) bool {
 }
 
 // heldRoutes returns the routes that a device holds, for a push.
-func (c *Controller) heldRoutes(seen *device, state *fsm.State, n *network.Entry, d *network.Device, wanted []vl2.Route) *knowledge {
+func (c *Controller) heldRoutes(seen *device, state *fsm.State, n *network.Entry, d *network.Device, plan *routePlan) *knowledge {
 	stored, now := seen.routes.Load(), c.steady()
 	hadLastConfigurationHere := now-max(seen.asked.Load(), seen.configured.Load()) < onlineFor
 	if stored != nil && hadLastConfigurationHere {
 		return &knowledge{routes: stored, stored: stored}
 	}
-	earlier, changedEarlier := c.earlierRoutes(state, deviceKey{n.ID, d.Address}, wanted)
+	direct, changedEarlier := c.earlierRoutes(state, deviceKey{n.ID, d.Address}, plan.direct)
+	wanted := plan.asLogged(plan.direct)
+	var earlier [][]vl2.Route
+	for _, routes := range direct {
+		if routes = plan.asLogged(routes); !slices.Equal(routes, wanted) {
+			earlier = append(earlier, routes)
+		}
+	}
 	seen.unknownSince.CompareAndSwap(0, now)
 	isSettled := !changedEarlier && c.chooser(state).IsSettled(n, c.date()-lowBandwidthAsksWithin)
-	k := presume(wanted, earlier, isSettled, now-seen.unknownSince.Load())
+	unknownFor := now - seen.unknownSince.Load()
+	k := presume(wanted, earlier, isSettled, unknownFor)
 	k.stored = stored
+	// A device keeps a direct route until its first switch. So a new route waits for the request that shows the system.
+	if plan.needsSystem && unknownFor < anyAsksWithin && gainsGatewayRoute(n.Network, wanted, earlier) {
+		k.awaitsRequest = true
+	}
 	return k
+}
+
+// gainsGatewayRoute reports whether a device lacked one of its routes through gateways lately.
+func gainsGatewayRoute(n *network.Network, wanted []vl2.Route, earlier [][]vl2.Route) bool {
+	return slices.ContainsFunc(wanted, func(r vl2.Route) bool {
+		lacks := func(routes []vl2.Route) bool { return !hasTarget(routes, r.Target) }
+		return n.HasGatewayRoute(r.Target) && slices.ContainsFunc(earlier, lacks)
+	})
 }
 
 // presume decides about a device whose routes are unknown. earlier are its other routes of the last minute. isSettled reports that it
@@ -163,7 +184,7 @@ func presume(wanted []vl2.Route, earlier [][]vl2.Route, isSettled bool, unknownF
 		k.routes = mayHold(routes).orElse(k.routes)
 	}
 	switch {
-	case !slices.ContainsFunc(wanted, gateway.HasGateway):
+	case !slices.ContainsFunc(wanted, isDirect): // a next hop is never stale
 	case slices.ContainsFunc(wanted, k.routes.conflicts): // a gateway has really changed
 	case isSettled:
 		k.awaitsRequest = unknownFor < staleAsksWithin

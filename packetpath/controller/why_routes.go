@@ -19,6 +19,9 @@ func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 	given, _ := in.routesOf(in.state, in.entry, d)
 	choices := in.chooser(in.state).Choose(in.entry, d)
 	for _, r := range given {
+		if isDeadEnd(r) {
+			continue
+		}
 		route := why.Route{Target: r.Target, Via: r.Via}
 		isSource := func(c gateway.Choice) bool {
 			return vl2.Route{Target: c.Route.Target, Via: c.Via} == r
@@ -56,7 +59,8 @@ func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Devi
 // holds. A check must not do that: the user of an exit node would send to the internet directly.
 func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *network.Device) bool {
 	record := d.At(c.date())
-	wanted, _ := c.routesOf(state, n, record)
-	held := c.heldRoutes(c.devices.get(deviceKey{n.ID, d.Address}), state, n, record, wanted)
+	seen := c.devices.get(deviceKey{n.ID, d.Address})
+	plan := c.planRoutes(state, n, record, seen)
+	held := c.heldRoutes(seen, state, n, record, &plan)
 	return held.awaitsRequest || held.routes == nil
 }

@@ -37,7 +37,7 @@ func (w *worker) run(ctx context.Context) {
 		if w.serveUrgent(ctx) {
 			continue
 		}
-		servedBulk, servedStranger := w.serveBulk(ctx), w.serveStranger()
+		servedBulk, servedStranger := w.serveBulk(ctx), w.serveStranger(ctx)
 		if !servedBulk && !servedStranger {
 			w.out.Flush() // only before blocking, because devices ask for all their networks at once
 			w.await(ctx)
@@ -53,7 +53,7 @@ func (w *worker) serveUrgent(ctx context.Context) bool {
 	case message := <-w.messages:
 		w.sendMessage(ctx, message)
 	case q := <-w.known:
-		w.request(q)
+		w.request(ctx, q)
 	default:
 		return servedDevice || servedRoutes
 	}
@@ -85,10 +85,10 @@ func (w *worker) serveBulk(ctx context.Context) bool {
 }
 
 // serveStranger answers one device that is not authorized. It reports whether one was waiting.
-func (w *worker) serveStranger() bool {
+func (w *worker) serveStranger(ctx context.Context) bool {
 	select {
 	case q := <-w.others:
-		w.request(q)
+		w.request(ctx, q)
 		return true
 	default:
 		return false
@@ -112,9 +112,9 @@ func (w *worker) await(ctx context.Context) {
 	case message := <-w.calls:
 		w.sendMessage(ctx, message)
 	case q := <-w.known:
-		w.request(q)
+		w.request(ctx, q)
 	case q := <-w.others:
-		w.request(q)
+		w.request(ctx, q)
 	}
 }
 

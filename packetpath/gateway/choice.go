@@ -33,22 +33,40 @@ type candidate struct {
 	isSpare  bool    // it is named after "else"
 	km       float64 // from the device
 	isPlaced bool    // km is known
+	drops    bool    // it fails a check of the route that another gateway has passed
+}
+
+func (c *candidate) rank() int {
+	if c.drops && c.works() {
+		return rankNotForwarding
+	}
+	return c.State.rank()
+}
+
+// isNearer reports whether c is clearly nearer to the device than another candidate.
+func (c *candidate) isNearer(other *candidate) bool {
+	return c.isPlaced && other.isPlaced && c.km+nearerKm < other.km
 }
 
 // isBetter reports whether c goes before a candidate that is named earlier.
 func (c *candidate) isBetter(earlier *candidate) bool {
 	apart := c.apart(earlier.Health)
+	takeTurns := c.Turn != earlier.Turn && c.isSpare == earlier.isSpare && !c.isNearer(earlier) && !earlier.isNearer(c)
 	switch {
-	case c.State.rank() != earlier.State.rank():
-		return c.State.rank() < earlier.State.rank()
+	case takeTurns && max(c.rank(), earlier.rank()) <= Back.rank(): // the end of a hold-down moves nobody
+		return c.Turn < earlier.Turn
+	case c.rank() != earlier.rank():
+		return c.rank() < earlier.rank()
 	case c.State == Down && apart > togetherMS:
 		return c.Since > earlier.Since // devices stay with the last one that worked
 	case c.State == Back && apart > backTogetherMS:
 		return c.Since < earlier.Since // devices stay with it
+	case takeTurns:
+		return c.Turn < earlier.Turn
 	case c.isSpare != earlier.isSpare:
 		return false
 	}
-	return c.isPlaced && earlier.isPlaced && c.km+nearerKm < earlier.km
+	return c.isNearer(earlier)
 }
 
 // best returns the gateway to use, or nil if there is no candidate. If all are down it still returns one: devices may reach a gateway that
@@ -117,7 +135,8 @@ const (
 // Choice is what becomes of a route at one device.
 type Choice struct {
 	Route    *network.GatewayRoute
-	Via      netip.Addr // of the chosen gateway; invalid if the route is left out
+	Via      netip.Addr  // of the chosen gateway; invalid if the route is left out
+	Gateway  vl1.Address // 0 if the route is left out
 	LeftOut  LeftOut
 	IsOnsite bool // the device is at the site of a gateway, so it may be in the LAN
 }
@@ -163,8 +182,9 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 			}
 			there := c.SiteOf(a)
 			choice.IsOnsite = choice.IsOnsite || r.Target.Bits() > 0 && here.IsBeside(there)
+			health := c.Health.Get(Key{n.ID, a})
 			candidates = append(candidates, candidate{
-				Health: c.Health.Get(Key{n.ID, a}), address: a, via: via, isSpare: rank >= len(r.Through),
+				Health: health, address: a, via: via, isSpare: rank >= len(r.Through), drops: !health.Forwards(r.Target),
 				km: geo.Km(here.position, there.position), isPlaced: here.position.Known() && there.position.Known(),
 			})
 		}
@@ -174,7 +194,8 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 		case choice.IsOnsite && c.needsNoRoute(n.Network, d, here, r):
 			choice.LeftOut = LeftOutInLAN
 		default:
-			choice.Via = best(candidates).via
+			chosen := best(candidates)
+			choice.Via, choice.Gateway = chosen.via, chosen.address
 		}
 	}
 	slices.SortStableFunc(choices, func(a, b Choice) int { return cmp.Compare(min(len(b.Route.For), 1), min(len(a.Route.For), 1)) })
@@ -203,7 +224,7 @@ func (c *Chooser) Routes(n *network.Entry, d *network.Device) (routes []vl2.Rout
 			routes = append(routes, vl2.Route{Target: choice.Route.Target, Via: choice.Via})
 		}
 	}
-	return FirstOfEachTarget(routes), isOnsite
+	return FirstOfEachTarget(append(routes, c.deadEnds(n, d, choices)...)), isOnsite
 }
 
 // ChangesRoutes reports whether a change of a device can change the routes of the others.

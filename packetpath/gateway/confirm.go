@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -31,6 +32,7 @@ type transition struct {
 	Key
 	from, to  Health
 	suspicion suspicion
+	suspected []runningCheck // they are added to the new health if the members confirm them
 }
 
 // callGateways asks a member what it has seen of some gateways. The answers have the order of the question.
@@ -83,6 +85,7 @@ func (mon *Monitor) confirmAndLog(ctx context.Context, proposed <-chan []transit
 		case transitions := <-proposed:
 			transitions = transitions[:min(len(transitions), maxTransitions)]
 			refuted := mon.refuted(ctx, suspects(transitions))
+			mon.confirmChecks(ctx, transitions)
 			mon.logHealth(ctx, slices.DeleteFunc(transitions, func(m transition) bool { return refuted[m.Key] }))
 		}
 	}
@@ -93,52 +96,55 @@ func (mon *Monitor) refuted(ctx context.Context, transitions []transition) map[K
 	if len(transitions) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
-	defer cancel()
 	question := make([]Key, len(transitions))
 	for i := range transitions {
 		question[i] = transitions[i].Key
 	}
-	members := mon.cluster.View().State().Members
-	answers := make([][]report, len(members)+1)
+	answers, isMajority := askMembers(ctx, mon.cluster, callGateways, question, mon.report)
+	refuted := map[Key]bool{}
+	for i, m := range transitions {
+		refutes := func(answer []report) bool { return i < len(answer) && answer[i].refutes(m.suspicion) }
+		refuted[m.Key] = !isMajority || slices.ContainsFunc(answers, refutes)
+	}
+	return refuted
+}
+
+// askMembers returns the answers of all members that are up, and whether most of them have answered. own gives that of this member.
+func askMembers[Q, A any](
+	ctx context.Context, cl *cluster.Cluster, call cluster.Call[[]Q, []A], question []Q, own func([]Q) []A,
+) (answers [][]A, isMajority bool) {
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	members := cl.View().State().Members
+	answers = make([][]A, len(members))
 	var calls sync.WaitGroup
-	asked, answered := 1, 0
+	asked := 1
 	for i := range members {
-		if m := &members[i]; m.ID != mon.cluster.ID() && m.Status == fsm.StatusUp {
+		if m := &members[i]; m.ID != cl.ID() && m.Status == fsm.StatusUp {
 			asked++
 			// A member that does not answer does not count: it may have failed together with the gateway.
-			calls.Go(func() { answers[i], _ = callGateways.Ask(ctx, mon.cluster.Calls, m.ID, question) })
+			calls.Go(func() { answers[i], _ = call.Ask(ctx, cl.Calls, m.ID, question) })
 		}
 	}
 	calls.Wait()
-	answers[len(members)] = mon.report(question) // last, because an answer may have come meanwhile
-	refuted := map[Key]bool{}
-	for _, answer := range answers {
-		if len(answer) > 0 {
-			answered++
-		}
-		for i, r := range answer[:min(len(answer), len(transitions))] {
-			if r.refutes(transitions[i].suspicion) {
-				refuted[transitions[i].Key] = true
-			}
-		}
-	}
-	for _, m := range transitions {
-		refuted[m.Key] = refuted[m.Key] || 2*answered <= asked
-	}
-	return refuted
+	answers = append(answers, own(question)) // last, because an answer may have come meanwhile
+	answers = slices.DeleteFunc(answers, func(answer []A) bool { return len(answer) == 0 })
+	return answers, 2*len(answers) > asked
 }
 
 // logHealth proposes the transitions that still fit the log.
 func (mon *Monitor) logHealth(ctx context.Context, transitions []transition) {
 	state := mon.cluster.View().State()
 	health := mon.health.Of(state)
-	transitions = slices.DeleteFunc(transitions, func(m transition) bool { return health.Get(m.Key) != m.from })
+	transitions = slices.DeleteFunc(transitions, func(m transition) bool { return health.Get(m.Key) != m.from || m.to == m.from })
 	if len(transitions) == 0 {
 		return
 	}
 	var edit record.Edit
 	for _, m := range transitions {
+		if n, exists := state.Networks.Network(m.Network); exists && state.Feature() >= network.NextHopLevel {
+			m.to.Turn = turnAfter(&m, n.Network, health)
+		}
 		r := m.to.record(m.Key)
 		version := state.Records.Get(r.Collection, r.Key).Version()
 		edit.Conditions = append(edit.Conditions, record.Condition{Collection: r.Collection, Key: r.Key, Version: version})
@@ -170,10 +176,16 @@ func describeTransitions(state *fsm.State, transitions []transition) string {
 			what = "is down: it has left the network"
 		case m.to.State == Down:
 			what = "is down: no member hears it"
+		case m.to.Since == m.from.Since: // only a check of a next hop has changed
+			continue
+		case m.startsFailing():
+			what = "does not forward: it fails a probe that another gateway passes"
+		case m.to.State == Back && m.from.State != Down:
+			what = "forwards again"
 		case m.to.State == Back:
 			what = "answers again"
 		case m.from.State == Back && m.to.State == Up:
-			what = "has stayed well, and its devices return"
+			what = "has stayed well"
 		default:
 			continue
 		}

@@ -1,10 +1,12 @@
 // Package gateway decides which gateway a device uses, and monitors the health of gateways.
 //
-//	health.go   the health of a gateway, as the log stores it
-//	choice.go   chooses the gateways of a device, from the log alone
-//	ranges.go   leaves out the routes that would take a device away from its own LAN
-//	monitor.go  probes gateways, and suspects those that do not answer
-//	confirm.go  asks the other members about a suspect, and logs its new health
+//	health.go      the health of a gateway, as the log stores it
+//	choice.go      chooses the gateways of a device, from the log alone; turns.go keeps devices where they are among equals
+//	ranges.go      leaves out the routes that would take a device away from its own LAN
+//	hops.go        the virtual next hops of a network, and the gateways behind them
+//	monitor.go     probes gateways, and suspects those that do not answer
+//	checks.go      what is tested through a gateway; forwarding.go runs these checks
+//	confirm.go     asks the other members about a suspect, and logs its new health
 package gateway
 
 import (
@@ -36,6 +38,9 @@ const (
 	Back    State = admin.GatewayBack // it answers again; devices return once it has stayed well
 )
 
+// rankNotForwarding is the rank of a gateway that answers, but fails a check of the route.
+const rankNotForwarding = 3
+
 // rank is lowest for the state that devices prefer.
 func (s State) rank() int {
 	switch s {
@@ -44,7 +49,7 @@ func (s State) rank() int {
 	case Back:
 		return 1
 	case Down:
-		return 3
+		return rankNotForwarding + 1
 	default:
 		return 2
 	}
@@ -63,7 +68,14 @@ type Health struct {
 	State    State `json:"state"`
 	Since    int64 `json:"since"`              // ms since 1970
 	Failures int   `json:"failures,omitempty"` // in a row
+
+	// The following are written from [network.NextHopLevel] on, because older members would choose other gateways.
+	Turn    int    `json:"turn,omitempty"` // among equal gateways, devices use the one with the lowest
+	Failing Checks `json:"failing,omitempty"`
 }
+
+// works reports whether the gateway answers.
+func (h Health) works() bool { return h.State == Up || h.State == Back }
 
 // apart returns the ms between the last changes of two gateways.
 func (h Health) apart(other Health) int64 {
@@ -84,16 +96,26 @@ func (h Health) afterFailure(now int64) Health {
 	if h.State == Up && now-h.Since >= failuresResetAfter.Milliseconds() {
 		h.Failures = 0
 	}
-	return Health{State: Down, Since: now, Failures: h.Failures + 1}
+	h.State, h.Since, h.Failures = Down, now, h.Failures+1
+	return h
+}
+
+// afterFailedCheck returns the health of a gateway that has failed a check at a time. It stays in use for its other routes.
+func (h Health) afterFailedCheck(c check, now int64) Health {
+	if c.Kind != CheckHop && h.Since != now { // checks that fail together count as one failure
+		h.Since, h.Failures = now, h.afterFailure(now).Failures
+	}
+	h.Failing = checksOf(append(h.Failing.names(), c.name()))
+	return h
 }
 
 // afterAnswer returns the health of a gateway that has presented its certificate at a time.
 func (h Health) afterAnswer(now int64) Health {
 	switch {
 	case h.State == Down:
-		return Health{State: Back, Since: now, Failures: h.Failures}
+		h.State, h.Since = Back, now
 	case h.State == Unknown, h.State == Back && now >= h.HoldDownEnd():
-		return Health{State: Up, Since: now, Failures: h.Failures}
+		h.State, h.Since = Up, now
 	}
 	return h
 }

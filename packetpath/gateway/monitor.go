@@ -21,7 +21,7 @@ import (
 // it is still in the network. What a member finds here is only a suspicion: see confirm.go.
 
 const (
-	probeRound   = 250 * time.Millisecond // clients answer six ECHOs a second
+	probeRound   = 200 * time.Millisecond // clients answer six ECHOs a second
 	probeAfter   = time.Second            // of silence; from then on, a gateway gets an ECHO in each round
 	missedProbes = 8                      // in a row, for a suspicion
 
@@ -53,11 +53,13 @@ type probed struct {
 	health  Health    // in the log
 	changed time.Time // when this member noticed that health
 	missed  float64   // ECHOs in a row
+	doubted float64   // the last part of missed, in which this member has heard no other device either
 	hasPath bool
 	echoed  time.Time
 	called  time.Time
 	calls   int       // without an answer
 	revived time.Time // when it first answered after it went down
+	checks  []*runningCheck
 }
 
 // Devices is how a [Monitor] reaches devices. Only Silence is called by several goroutines.
@@ -74,6 +76,10 @@ type Devices interface {
 	AskForCertificate(k Key) bool
 	// ExpectCertificates has the certificates of the next seconds passed to [Monitor.Presented].
 	ExpectCertificates()
+	// Reaches reports whether a device is attached to this member.
+	Reaches(device vl1.Address) bool
+	// SendProbe sends a frame to a gateway. Its answer is passed to [Monitor.Answered].
+	SendProbe(Probe)
 	// Flush sends what the other methods have queued.
 	Flush()
 }
@@ -88,6 +94,7 @@ type Monitor struct {
 	devices   Devices                   // nil before Run
 	presented map[Key]time.Time         // when each gateway last presented its certificate here
 	graceEnds map[vl1.Address]time.Time // until when each gateway may be silent
+	answers   map[answerKey]*answerLog  // to the checks of all gateways
 }
 
 // NewMonitor returns a monitor. Call it before [cluster.Cluster.Run].
@@ -95,6 +102,9 @@ func NewMonitor(cl *cluster.Cluster, out *slog.Logger) *Monitor {
 	mon := &Monitor{cluster: cl, out: out}
 	callGateways.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, gateways []Key) ([]report, error) {
 		return mon.report(gateways), nil
+	})
+	callChecks.Handle(cl.Calls, func(_ context.Context, _ pki.Peer, checks []check) ([]checkReport, error) {
+		return mon.reportChecks(checks), nil
 	})
 	return mon
 }
@@ -143,6 +153,10 @@ type prober struct {
 	// controls are other devices. They are probed beside a silent gateway, to show that this member can hear at all.
 	controls []vl1.Address
 	chosen   time.Time
+
+	checksFrom *network.Set // from which the checks of the gateways were made
+	planned    time.Time    // when they were made
+	belowLevel time.Time    // when the feature level was last too low for checks
 }
 
 // Run probes gateways, and has their health logged, until ctx ends.
@@ -173,6 +187,7 @@ func (mon *Monitor) Run(ctx context.Context, devices Devices) {
 func (p *prober) round(state *fsm.State, now time.Time) (transitions []transition) {
 	defer p.devices.Flush()
 	p.followNetworks(state.Networks)
+	p.followChecks(state, now)
 	health, leads := p.health.Of(state), p.cluster.IsLeader()
 	for k, h := range health.all {
 		if leads && p.gateways[k] == nil {
@@ -190,11 +205,34 @@ func (p *prober) round(state *fsm.State, now time.Time) (transitions []transitio
 		}
 		answers := p.echo(k.Device, g, now, leads, hears)
 		p.call(k, g, now, answers)
-		if m, ok := g.transition(k, p.lastPresented(k), now, p.cluster.View().Clock().Now().UnixMilli()); ok {
+		date := p.cluster.View().Clock().Now().UnixMilli()
+		m, isChanged := g.transition(k, p.lastPresented(k), now, date)
+		if !isChanged {
+			m, isChanged = p.runChecks(k, g, answers, now, date)
+		}
+		if isChanged {
 			transitions = append(transitions, m)
 		}
 	}
-	return slices.DeleteFunc(transitions, func(m transition) bool { return m.to.State == Back && p.awaitsOthers(m.Key, now) })
+	return slices.DeleteFunc(transitions, func(m transition) bool {
+		if m.suspicion == silent {
+			return p.awaitsDoubted(m.Key)
+		}
+		return m.from.State == Down && m.to.State == Back && p.awaitsOthers(m.Key, now)
+	})
+}
+
+// awaitsDoubted reports whether a silent gateway should stay up for a moment. If this member hears no device, the other gateways are about
+// to be suspected, too, and devices must not switch to one of them.
+func (p *prober) awaitsDoubted(k Key) bool {
+	n, _ := p.nets.Network(k.Network)
+	for a := range n.Gateways() {
+		other := p.gateways[Key{k.Network, a}]
+		if p.gateways[k].doubted >= 1 && other.doubted >= 1 && other.hasPath && other.health.works() && other.missed < missedProbes {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitsOthers reports whether a gateway that answers again should stay down for a moment. If only the way to the gateways was broken,
@@ -234,7 +272,7 @@ func (p *prober) followNetworks(nets *network.Set) {
 func (p *prober) echo(device vl1.Address, g *probed, now time.Time, leads bool, hears func() bool) (answers bool) {
 	silence, known := p.devices.Silence(device)
 	if known && silence < probeAfter {
-		g.missed = 0
+		g.missed, g.doubted = 0, 0
 		return true
 	}
 	if g.health.State == Down && now.Sub(g.echoed) < probeAfter {
@@ -251,9 +289,12 @@ func (p *prober) echo(device vl1.Address, g *probed, now time.Time, leads bool, 
 	case !isOverdue:
 		return true
 	case hears():
-		g.missed++
+		if g.doubted >= 1 { // the member was cut off for seconds, so the gateway gets the full time to answer
+			g.missed = 0
+		}
+		g.missed, g.doubted = g.missed+1, 0
 	default:
-		g.missed += doubtfulProbe
+		g.missed, g.doubted = g.missed+doubtfulProbe, g.doubted+doubtfulProbe
 	}
 	return false
 }

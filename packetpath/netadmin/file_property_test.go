@@ -87,7 +87,7 @@ func drawSample(t *rapid.T) *sample {
 	routes := append(someOf(t, "routes", "fd00::/64", "192.168.1.0/24 via 10.1.0.5", "0.0.0.0/0 via 10.1.0.5"), "10.1.0.0/24")
 	n.Routes = mustRead(t, routes, admin.ParseRoute)
 	_, n.GatewayRoutes, _ = admin.ParseRoutes(someOf(t, "gateways",
-		"192.168.7.0/24 through 0000000123 or 1234567890 else abcdef0123 for person",
+		"192.168.7.0/24 through 0000000123 or 1234567890 else abcdef0123 for person probe 192.168.7.50",
 		"10.64.0.0/16 through 0000000123 lan 10.64.1.0/24 inside person outside group=ops", "::/0 through 12345e6789")...)
 	n.Pools = mustRead(t, someOf(t, "pools", "10.1.0.100-10.1.0.200", "fd00::100-fd00::200"), admin.ParsePool)
 	n.DNS.Domain = rapid.SampledFrom([]string{"", "home.arpa"}).Draw(t, "domain")

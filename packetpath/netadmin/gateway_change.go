@@ -1,6 +1,7 @@
 package netadmin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
@@ -118,6 +119,7 @@ func editedGatewayRoutes(routes []admin.GatewayRoute, add, remove *admin.Network
 		have := &next[i] // a gateway that it has already moves to the new place
 		have.Through, have.Else = edited(have.Through, r.Through, r.Else, equal), edited(have.Else, r.Else, r.Through, equal)
 		editLANOptions(have, &r, &admin.GatewayRoute{Inside: r.Outside, Outside: r.Inside})
+		have.Probe = cmp.Or(r.Probe, have.Probe)
 	}
 	return next
 }
@@ -167,11 +169,16 @@ func WithGatewayIn(n *network.Network, device vl1.Address, targets, subnets []ne
 	return setGateways(n, routes)
 }
 
-// WithoutGateways is the reverse of [WithGateway].
+// WithoutGateways is the reverse of [WithGateway]. A default route keeps its last gateways: without the route, its users would send to the
+// internet directly.
 func WithoutGateways(n *network.Network, devices []vl1.Address, targets []netip.Prefix) fsm.Command {
 	gone := each(devices, vl1.Address.String)
 	var next network.Network
 	_ = gatewayRoutesToLog(admin.WithoutGateways(gatewayRoutesFromLog(n), func(r *admin.GatewayRoute, gateway string) bool {
+		wouldEnd := len(absent(gone, slices.Concat(r.Through, r.Else), equal)) == 0
+		if r.Target.Bits() == 0 && wouldEnd {
+			return false
+		}
 		return slices.Contains(targets, r.Target) && slices.Contains(gone, gateway)
 	}), &next) // they are from the log, so they are valid
 	return setGateways(n, next.GatewayRoutes)

@@ -44,7 +44,16 @@ func gatewayRouteFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 			}
 		}
 	}
-	return all
+	return append(all, ipv6LeakFlaws(n.Network)...)
+}
+
+// ipv6LeakFlaws returns a flaw if the network has exit nodes only for IPv4.
+func ipv6LeakFlaws(n *network.Network) []flaw {
+	allIPv6 := netip.PrefixFrom(netip.IPv6Unspecified(), 0)
+	if !n.HasGatewayRoute(admin.Internet) || n.HasGatewayRoute(allIPv6) || hasRouteVia(n, allIPv6) {
+		return nil
+	}
+	return []flaw{newFlaw(minor, "exit-without-ipv6", "", "%s", admin.ExitWithoutIPv6)}
 }
 
 // audienceFlaw returns why a word after "for" stands for no device, whichever devices there are, or "".

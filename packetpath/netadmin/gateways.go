@@ -3,6 +3,7 @@ package netadmin
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ func gatewayRoutesToLog(all []admin.GatewayRoute, n *network.Network) error {
 		}
 		n.GatewayRoutes = append(n.GatewayRoutes, network.GatewayRoute{
 			Target: r.Target.Masked(), Through: through, Else: spare, For: r.For,
-			LANs: r.LANs, Inside: r.Inside, Outside: r.Outside,
+			LANs: r.LANs, Inside: r.Inside, Outside: r.Outside, Probe: r.Probe.Unmap(),
 		})
 	}
 	return nil
@@ -42,7 +43,7 @@ func gatewayRoutesFromLog(n *network.Network) []admin.GatewayRoute {
 func gatewayRoutesWith(n *network.Network, nameOf func(vl1.Address) string) (all []admin.GatewayRoute) {
 	for i := range n.GatewayRoutes {
 		r := &n.GatewayRoutes[i]
-		route := admin.GatewayRoute{Target: r.Target, Through: each(r.Through, nameOf), For: r.For}
+		route := admin.GatewayRoute{Target: r.Target, Through: each(r.Through, nameOf), For: r.For, Probe: r.Probe}
 		route.LANs, route.Inside, route.Outside = r.LANs, r.Inside, r.Outside
 		if len(r.Else) > 0 {
 			route.Else = each(r.Else, nameOf)
@@ -87,15 +88,29 @@ func (svc *Service) describeGateways(state *fsm.State, n *network.Network) (all 
 	for a := range n.Gateways() {
 		h := svc.health.Of(state).Get(gateway.Key{Network: n.ID, Device: a})
 		g := admin.Gateway{Address: a, Name: gatewayName(state.Networks, n, a), State: string(h.State), Since: time.UnixMilli(h.Since).UTC()}
+		g.NotForwarding = rangesOf(n, a, func(target netip.Prefix) bool { return !h.Forwards(target) })
+		g.WithoutNextHop = rangesOf(n, a, func(target netip.Prefix) bool { return h.Failing.Has(gateway.CheckHop, target) })
 		switch {
 		case !state.Networks.DeviceOrEmpty(n.ID, a).Authorized:
 			g.State, g.Since = admin.GatewayOut, time.Time{}
 		case h.State == gateway.Unknown:
 			g.State, g.Since = admin.GatewayUnknown, time.Time{}
+		case h.State != gateway.Down && len(g.NotForwarding) > 0:
+			g.State = admin.GatewayNotForwarding
 		case h.State == gateway.Back:
 			g.Returns = time.UnixMilli(h.HoldDownEnd()).UTC()
 		}
 		all = append(all, g)
+	}
+	return all
+}
+
+// rangesOf returns the targets of the routes of a gateway that meet a condition.
+func rangesOf(n *network.Network, a vl1.Address, isMeant func(netip.Prefix) bool) (all []netip.Prefix) {
+	for i := range n.GatewayRoutes {
+		if r := &n.GatewayRoutes[i]; r.HasGateway(a) && isMeant(r.Target) && !slices.Contains(all, r.Target) {
+			all = append(all, r.Target)
+		}
 	}
 	return all
 }
@@ -117,10 +132,14 @@ func (svc *Service) Gateways() (all []GatewayOf) {
 	return all
 }
 
-// gatewayProblems returns a problem for each of the first gateways that are down.
+// gatewayProblems returns a problem for each of the first gateways that are down, and the same for those that do not forward.
 func (svc *Service) gatewayProblems() (all []problem.Problem) {
 	const most = 3
-	down := slices.DeleteFunc(svc.Gateways(), func(g GatewayOf) bool { return g.State != admin.GatewayDown })
+	gateways := svc.Gateways()
+	inState := func(state string) []GatewayOf {
+		return slices.DeleteFunc(slices.Clone(gateways), func(g GatewayOf) bool { return g.State != state })
+	}
+	down, dropping := inState(admin.GatewayDown), inState(admin.GatewayNotForwarding)
 	for _, g := range down[:min(len(down), most)] {
 		all = append(all, problem.GatewayDown.Newf(g.Network.ID.String()+"/"+g.Address.String(),
 			"network %s (%s): gateway %s is down since %s: start it, or remove it from the routes",
@@ -129,6 +148,15 @@ func (svc *Service) gatewayProblems() (all []problem.Problem) {
 	if len(down) > most {
 		all = append(all, problem.GatewayDown.Newf("",
 			"more gateways that are down: %d; rootctl network show NETWORK lists them", len(down)-most))
+	}
+	for _, g := range dropping[:min(len(dropping), most)] {
+		all = append(all, problem.GatewayNotForwarding.Newf(g.Network.ID.String()+"/"+g.Address.String(),
+			"network %s (%s): gateway %s does not forward to %s: on it, run sh /etc/zerotier-gateway/%[1]s check",
+			g.Network.ID, g.Network.Name, g.Name, strings.Join(each(g.NotForwarding, netip.Prefix.String), " and ")))
+	}
+	if len(dropping) > most {
+		all = append(all, problem.GatewayNotForwarding.Newf("",
+			"more gateways that do not forward: %d; rootctl network show NETWORK lists them", len(dropping)-most))
 	}
 	return all
 }

@@ -2,6 +2,7 @@ package netadmin
 
 import (
 	"fmt"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
@@ -156,4 +157,36 @@ func TestGatewaysNeedTheirLevel(t *testing.T) {
 	c := newFileAPI(t)
 	_, err := c.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(gatewayFile)})
 	wantParts(t, fmt.Sprint(err), "needs 5, the cluster uses 4")
+}
+
+func TestRouteNamesItsProbe(t *testing.T) {
+	c, id := withGateways(t)
+	const route = "192.168.7.0/24 through pi1 or pi2 probe 192.168.7.50"
+	if _, err := editRoutes(t, c, id, "", route); err == nil {
+		t.Error("a probe is accepted although older members cannot read it")
+	}
+	raise := &fsm.Set{Key: "feature_level", Value: strconv.Itoa(network.NextHopLevel)}
+	if _, err := c.log.Change(t.Context(), "finalize", raise); err != nil {
+		t.Fatal(err)
+	}
+	if n, _ := c.view.State().Networks.Network(id); !n.NextHop(n.GatewayRoutes[0].Target).IsValid() {
+		t.Error("a route from before the upgrade has no next hop")
+	}
+	if n, err := editRoutes(t, c, id, "", route); err != nil || n.GatewayRoutes[0].String() != route {
+		t.Errorf("got %+v, %v", n, err)
+	}
+	if _, err := editRoutes(t, c, id, "", "192.168.7.0/24 through pi1 probe 192.168.8.50"); err == nil {
+		t.Error("a probe outside of the range is accepted")
+	}
+}
+
+func TestDefaultRouteKeepsItsLastGateway(t *testing.T) {
+	all := []vl1.Address{0xaa00000001, 0xaa00000002}
+	n := &network.Network{GatewayRoutes: []network.GatewayRoute{{Target: admin.Internet, Through: all}}}
+	for gone, want := range map[int]int{1: 1, 2: 2} {
+		routes := WithoutGateways(n, all[:gone], []netip.Prefix{admin.Internet}).(*fsm.Network).To.GatewayRoutes
+		if len(routes) != 1 || len(routes[0].Through) != want {
+			t.Errorf("without %d gateways: %+v", gone, routes)
+		}
+	}
 }

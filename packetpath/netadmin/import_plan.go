@@ -260,6 +260,9 @@ func (p *tableImport) checkHolders() {
 }
 
 func (p *tableImport) holderName(holder vl1.Address, ip netip.Addr) string {
+	if hop, ok := p.network.HopAt(ip); ok {
+		return hop.Purpose()
+	}
 	if s, ok := p.network.Service(ip); ok {
 		return "service " + s.Name
 	}

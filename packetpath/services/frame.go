@@ -114,14 +114,19 @@ func (r *reader) skipMembership() {
 	}
 }
 
+// ARP for IPv4 over Ethernet.
+const (
+	arpSize    = 28
+	arpRequest = "\x00\x01\x08\x00\x06\x04\x00\x01" // how a request begins
+)
+
 // arpReply answers an ARP request for an IPv4 address. It returns nil if b is not one. The addresses of the sender are not checked: a device
 // that probes whether an address is free sends none.
 func arpReply(b []byte, self mac, owned func(netip.Addr) bool) []byte {
-	const size, request = 28, "\x00\x01\x08\x00\x06\x04\x00\x01"
-	if len(b) < size || string(b[:8]) != request {
+	if len(b) < arpSize || string(b[:len(arpRequest)]) != arpRequest {
 		return nil
 	}
-	ip := [4]byte(b[24:size])
+	ip := [4]byte(b[24:arpSize])
 	if !owned(netip.AddrFrom4(ip)) {
 		return nil
 	}

@@ -40,7 +40,7 @@ func (n *node) sender(set *network.Set, d *network.Device, behind mac, ip netip.
 	if a, ok := assignee(set, c.Network, ip); ok {
 		return a == d.Address, a == d.Address
 	}
-	if a, ok := gateway(set, c.Network, ip); ok {
+	if a, ok := gatewayTo(set, c.Network, ip); ok {
 		return a == d.Address, false
 	}
 	// Targets trust the address in a PROXY header, so a device cannot pose as a machine outside the network.

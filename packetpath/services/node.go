@@ -22,6 +22,7 @@ import (
 	"gvisor.dev/gvisor/pkg/tcpip/transport/udp"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -56,9 +57,12 @@ type node struct {
 // conf is derived from one revision of a network. It is immutable.
 type conf struct {
 	*network.Network
-	owned  map[netip.Addr]bool // addresses of services
-	wanted map[socket]bool     // sockets that should be open
-	rules  rules
+	owned map[netip.Addr]bool // addresses of services
+	level uint16              // the feature level of the cluster
+	// virtual has the next hops of routes and the sources of probes. They are not addresses of the IP stack.
+	virtual []netip.Addr
+	wanted  map[socket]bool // sockets that should be open
+	rules   rules
 	// retagged is when this member saw the root's tags change; zero: never.
 	retagged time.Time
 }
@@ -142,12 +146,16 @@ func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 }
 
 // update makes the node match the settings of a network.
-func (n *node) update(e *network.Entry) {
+func (n *node) update(e *network.Entry, level uint16) {
 	old := n.conf.Load()
-	if old != nil && old.Network == e.Network {
+	if old != nil && old.Network == e.Network && old.level == level {
 		return
 	}
 	c := &conf{Network: e.Network, owned: map[netip.Addr]bool{}, wanted: map[socket]bool{}, rules: newRules(e.Network)}
+	c.level = level
+	if n.gateways != nil {
+		c.virtual = virtualAddresses(e.Network, gateway.Hops(e.Network, level))
+	}
 	if old != nil {
 		if c.retagged = old.retagged; !maps.Equal(old.rules.rootTags, c.rules.rootTags) {
 			c.retagged = time.Now()
@@ -329,7 +337,7 @@ func (n *node) find(set *network.Set, ip netip.Addr) (device vl1.Address, behind
 	if device, ok = assignee(set, c.Network, ip); ok {
 		return device, mac{}, device != 0
 	}
-	if device, ok = gateway(set, c.Network, ip); ok {
+	if device, ok = gatewayTo(set, c.Network, ip); ok {
 		return device, mac{}, true
 	}
 	m, ok := n.learned.at(ip)
@@ -344,8 +352,8 @@ func assignee(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address,
 	return n.ID.AddressOf(ip)
 }
 
-// gateway returns the device through which the routes of a network lead to an IP address.
-func gateway(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
+// gatewayTo returns the device through which the routes of a network lead to an IP address.
+func gatewayTo(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address, bool) {
 	var via netip.Addr
 	bits := -1
 	for i := range n.Routes {
@@ -387,7 +395,7 @@ func (n *node) credentials() *signedCredentials {
 	if s := n.shown.Load(); fresh(s) {
 		return s
 	}
-	ips := slices.SortedFunc(maps.Keys(c.owned), netip.Addr.Compare)
+	ips := append(slices.SortedFunc(maps.Keys(c.owned), netip.Addr.Compare), c.virtual...)
 	s := &signedCredentials{conf: c, made: time.Now()}
 	s.Credentials, s.issued = n.Controller.Credentials(c.Network, ips)
 	n.shown.Store(s)

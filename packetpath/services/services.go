@@ -11,9 +11,10 @@
 //	node.go      the IP stack of one network
 //	ports.go     the sockets in that stack
 //	announce.go  unsolicited ARP answers and neighbour advertisements for Android
+//	hops.go      answers for the virtual next hops of routes; probes.go tests their gateways
 //	stats.go     counters
 //
-// While no network has a service, the package only checks the log once a second.
+// While no network has a service or a gateway, the package only checks the log once a second.
 package services
 
 import (
@@ -79,6 +80,7 @@ type Forwarder interface {
 // Services implements [packetpath.NetworkServices].
 type Services struct {
 	Options
+	gateways  GatewayController // nil: the controller has none
 	counters  counters
 	nodes     atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
 	workers   []*worker                               // set before nodes, and never changed after that
@@ -92,7 +94,10 @@ type Services struct {
 var _ packetpath.NetworkServices = (*Services)(nil)
 
 // New returns services that start with [Services.Serve].
-func New(o Options) *Services { return &Services{Options: o} }
+func New(o Options) *Services {
+	gateways, _ := o.Controller.(GatewayController)
+	return &Services{Options: o, gateways: gateways}
+}
 
 // Started reports whether the services of the log take packets.
 func (s *Services) Started() bool { return s.started.Load() }
@@ -141,6 +146,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	var (
 		wg     sync.WaitGroup
 		seen   *network.Set
+		level  uint16
 		ending = make(chan struct{})
 	)
 	s.reaches = root.Reaches
@@ -157,9 +163,9 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 	}
 	for running := true; running; {
 		state := s.View.State()
-		if state.Networks != seen {
-			seen = state.Networks
-			s.follow(ctx, seen, start)
+		if state.Networks != seen || state.Feature() != level {
+			seen, level = state.Networks, state.Feature()
+			s.follow(ctx, seen, level, start)
 		}
 		s.started.Store(true)
 		running = s.View.Poll(ctx, state, followEvery)
@@ -176,7 +182,7 @@ func (s *Services) Serve(ctx context.Context, root *packetpath.Root) {
 }
 
 // follow makes the nodes match the log. It calls start before it creates the first one.
-func (s *Services) follow(ctx context.Context, set *network.Set, start func()) {
+func (s *Services) follow(ctx context.Context, set *network.Set, level uint16, start func()) {
 	var old map[vl2.NetworkID]*node
 	if p := s.nodes.Load(); p != nil {
 		old = *p
@@ -184,7 +190,8 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) {
 	next := make(map[vl2.NetworkID]*node, len(old))
 	same := true
 	for n := range set.Networks() {
-		if len(n.Services) == 0 {
+		hasHops := s.gateways != nil && level >= network.NextHopLevel && len(n.GatewayRoutes) > 0
+		if len(n.Services) == 0 && !hasHops {
 			continue
 		}
 		if s.workers == nil {
@@ -194,7 +201,7 @@ func (s *Services) follow(ctx context.Context, set *network.Set, start func()) {
 		if have == nil {
 			have, same = newNode(ctx, s, n), false
 		}
-		have.update(n)
+		have.update(n, level)
 		next[n.ID] = have
 	}
 	if same && len(next) == len(old) {

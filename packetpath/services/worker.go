@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -22,11 +23,13 @@ import (
 // worker handles all packets from and to its share of the devices, in order. Its goroutine owns all fields after the queues.
 type worker struct {
 	*Services
-	in       chan received
-	out      chan outgoing
-	heard    chan []byte // messages from other members
-	outdated chan outdated
-	queued   [256]struct{ in, out atomic.Int32 } // packets in the queues, by device
+	in            chan received
+	out           chan outgoing
+	heard         chan []byte // messages from other members
+	outdated      chan outdated
+	announcements chan outdated // devices that may have old MACs for their next hops
+	probes        chan gateway.Probe
+	queued        [256]struct{ in, out atomic.Int32 } // packets in the queues, by device
 
 	root    *packetpath.Messenger
 	devices map[vl1.Address]*device
@@ -75,6 +78,7 @@ func newWorker(s *Services, root *packetpath.Messenger) *worker {
 	c := &worker{
 		Services: s, in: make(chan received, queueSize), out: make(chan outgoing, queueSize), heard: make(chan []byte, queueSize),
 		outdated: make(chan outdated), root: root, devices: map[vl1.Address]*device{},
+		announcements: make(chan outdated, queueSize), probes: make(chan gateway.Probe, queueSize),
 	}
 	c.flows = &flows{worker: c, of: map[vl1.Address]*deviceFlows{}}
 	return c
@@ -115,7 +119,7 @@ func (c *worker) run(ending <-chan struct{}) {
 	defer tick.Stop()
 	maintain := wait.NextTick(maintainEvery)
 	for {
-		if len(c.in)+len(c.out)+len(c.heard) == 0 {
+		if len(c.in)+len(c.out)+len(c.heard)+len(c.announcements)+len(c.probes) == 0 {
 			c.root.Flush()
 		}
 		select {
@@ -128,6 +132,10 @@ func (c *worker) run(ending <-chan struct{}) {
 			c.flows.handleMessage(b)
 		case o := <-c.outdated:
 			c.retagDevice(o)
+		case o := <-c.announcements:
+			c.announceHops(o)
+		case p := <-c.probes:
+			c.sendProbe(p)
 		case <-maintain:
 			maintain = wait.NextTick(maintainEvery)
 			c.now = wait.Millis()
@@ -241,6 +249,15 @@ func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *dev
 		c.counters.inc(Forged)
 		return false
 	}
+	if len(conf.virtual) > 0 {
+		if c.answerForVirtual(n, set, d, behind, f.etherType, b) {
+			return false
+		}
+		if answer, ok := decodeProbeAnswer(conf.Network, f.etherType, b); ok {
+			c.gateways.ProbeAnswered(gateway.Key{Network: n.id, Device: record.Address}, answer.token, answer.isForwarded)
+			return false
+		}
+	}
 	var source, dest netip.Addr
 	var answer []byte
 	question := false
@@ -316,26 +333,43 @@ func (c *worker) deliver(l *outgoing) {
 // sendFrame sends a frame to a device, preceded by the root's credentials if the device needs them. behind is the MAC of a machine behind a
 // bridge, or zero for the device itself.
 func (c *worker) sendFrame(n *node, set *network.Set, record *network.Device, d *device, behind mac, etherType uint16, content ...[]byte) bool {
+	verb, start := c.encodeFrame(n, behind, etherType, content...)
+	if !n.conf.Load().pass(c.Self.Address, n.mac, flow{device: record, to: behind, owned: true}, etherType, c.packet[start:]) {
+		c.counters.inc(Filtered)
+		return false
+	}
+	return c.sendEncoded(n, set, d, verb)
+}
+
+// sendUnfiltered is [worker.sendFrame] for a frame that the rules of the network do not apply to.
+func (c *worker) sendUnfiltered(n *node, set *network.Set, d *device, behind mac, etherType uint16, content []byte) {
+	verb, _ := c.encodeFrame(n, behind, etherType, content)
+	c.sendEncoded(n, set, d, verb)
+}
+
+// encodeFrame writes a frame to [worker.packet], and returns where its content starts.
+func (c *worker) encodeFrame(n *node, behind mac, etherType uint16, content ...[]byte) (verb vl1.Verb, start int) {
 	verb, p := vl1.VerbFrame, binary.BigEndian.AppendUint64(c.packet[:0], uint64(n.id))
 	if behind != (mac{}) {
 		verb, p = vl1.VerbExtFrame, append(append(append(p, 0), behind[:]...), n.mac[:]...)
 	}
 	p = binary.BigEndian.AppendUint16(p, etherType)
-	start := len(p)
+	start = len(p)
 	for _, b := range content {
 		p = append(p, b...)
 	}
 	c.packet = p
-	if !n.conf.Load().pass(c.Self.Address, n.mac, flow{device: record, to: behind, owned: true}, etherType, p[start:]) {
-		c.counters.inc(Filtered)
-		return false
-	}
+	return verb, start
+}
+
+// sendEncoded sends the frame in [worker.packet].
+func (c *worker) sendEncoded(n *node, set *network.Set, d *device, verb vl1.Verb) bool {
 	if s := n.credentials(); s.Credentials != nil && d.shown[n.id] != s.issued && c.now-d.sentAt >= credentialsEvery {
 		if nodes := c.nodes.Load(); nodes != nil {
 			c.sendCredentials(d, c.shared(set, *nodes, &d.id, n))
 		}
 	}
-	if !c.root.ToDevice(&d.id, d.back, verb, p) {
+	if !c.root.ToDevice(&d.id, d.back, verb, c.packet) {
 		c.counters.inc(SendFailed)
 		return false
 	}

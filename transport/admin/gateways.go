@@ -25,6 +25,9 @@ type GatewayRoute struct {
 	Inside []string `json:"inside,omitempty" limit:"16,each=127"`
 	// Outside are names, tags and groups of devices that never count as in the LAN. They need feature level 6.
 	Outside []string `json:"outside,omitempty" limit:"16,each=127"`
+
+	// Probe is a host in Target that members ping through each gateway. Without it, they choose one. It needs feature level 6.
+	Probe netip.Addr `json:"probe,omitzero"`
 }
 
 // HasLANOptions reports whether the route has LANs, Inside or Outside.
@@ -37,6 +40,10 @@ type Gateway struct {
 	State   string      `json:"state"` // such as [GatewayUp]
 	Since   time.Time   `json:"since,omitzero"`
 	Returns time.Time   `json:"returns,omitzero"` // when its devices return, if it is back and stays well
+	// NotForwarding has the ranges for which it fails a probe that another gateway passes.
+	NotForwarding []netip.Prefix `json:"not_forwarding,omitempty"`
+	// WithoutNextHop has the ranges for whose virtual next hop it does not answer. Devices then need the cluster to keep using it.
+	WithoutNextHop []netip.Prefix `json:"without_next_hop,omitempty"`
 }
 
 // States of a [Gateway].
@@ -46,10 +53,16 @@ const (
 	GatewayBack    = "back"           // it answers again, and is used only if no other one is up
 	GatewayUnknown = "not heard yet"  // since it became a gateway
 	GatewayOut     = "not authorized" // or forgotten
+	// GatewayNotForwarding is the state of a gateway that answers, but fails a probe that another one passes.
+	GatewayNotForwarding = "not forwarding"
 )
 
 // Internet is the target of the route to an exit node.
 var Internet = netip.MustParsePrefix("0.0.0.0/0")
+
+// ExitWithoutIPv6 is the warning about a network whose exit nodes carry only IPv4.
+const ExitWithoutIPv6 = "the exit node carries only IPv4: Linux devices that use it have no IPv6, and other devices send IPv6 past it; " +
+	"turn IPv6 off on these, or add an exit node for ::/0"
 
 // Gateway returns the gateway that a route of the network calls by a name, or nil.
 func (n *Network) Gateway(name string) *Gateway {
@@ -70,7 +83,7 @@ func (n *NetworkSettings) RouteTexts() (all []string) {
 	return all
 }
 
-// String returns "192.168.7.0/24 through pi1 or pi2 else nas for staff and guests".
+// String returns "192.168.7.0/24 through pi1 or pi2 else nas for staff and guests probe 192.168.7.50".
 func (r *GatewayRoute) String() string {
 	text := r.Target.String() + " through " + strings.Join(r.Through, " or ")
 	if len(r.Else) > 0 {
@@ -79,7 +92,11 @@ func (r *GatewayRoute) String() string {
 	if len(r.For) > 0 {
 		text += " for " + strings.Join(r.For, " and ")
 	}
-	return text + r.LANOptions()
+	text += r.LANOptions()
+	if r.Probe.IsValid() {
+		text += " probe " + r.Probe.String()
+	}
+	return text
 }
 
 // LANOptions returns " lan 192.168.7.0/24 inside phones outside laptop", or "".
@@ -199,6 +216,20 @@ func ParseRoutes(texts ...string) (routes []NetworkRoute, through []GatewayRoute
 	return routes, through, err
 }
 
+// cutProbe takes "probe ADDRESS" out of the words of a route. Without an address, the word is part of a name.
+func cutProbe(words []string) (rest []string, probe netip.Addr, err error) {
+	for i := 2; i+1 < len(words); i++ {
+		if !strings.EqualFold(words[i], "probe") || !looksLikeIP(words[i+1]) {
+			continue
+		}
+		if probe, err = netip.ParseAddr(words[i+1]); err != nil || probe.Zone() != "" {
+			return nil, probe, fmt.Errorf("%q is not the address of a host to probe", words[i+1])
+		}
+		return slices.Delete(words, i, i+2), probe.Unmap(), nil
+	}
+	return words, probe, nil
+}
+
 // ParseGatewayRoute is the reverse of [GatewayRoute.String].
 func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
 	refuse := func(why string) error {
@@ -209,6 +240,9 @@ func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
 	}
 	words := strings.Fields(strings.ReplaceAll(text, ",", " , "))
 	if r.Target, err = ParseRange(words[0]); err != nil {
+		return r, fmt.Errorf("route %q: %w", text, err)
+	}
+	if words, r.Probe, err = cutProbe(words); err != nil {
 		return r, fmt.Errorf("route %q: %w", text, err)
 	}
 	list, name := &r.Through, []string(nil)

@@ -50,7 +50,7 @@ func TestParseRoutes(t *testing.T) {
 func checkReadBack(t *testing.T, r *GatewayRoute) {
 	t.Helper()
 	_, again, err := ParseRoutes(SplitRoutes(r.String())...)
-	diff := cmp.Diff([]GatewayRoute{*r}, again, cmpopts.EquateComparable(netip.Prefix{}), cmpopts.EquateEmpty())
+	diff := cmp.Diff([]GatewayRoute{*r}, again, cmpopts.EquateComparable(netip.Prefix{}, netip.Addr{}), cmpopts.EquateEmpty())
 	if err != nil || diff != "" {
 		t.Errorf("%s is read back as another route: %v\n%s", r, err, diff)
 	}

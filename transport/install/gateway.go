@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/rootd/rootd/transport/nexthop"
 )
 
 // gatewayShell is the part of an invitation that makes a gateway. It installs the other three as one program.
@@ -38,14 +36,9 @@ func (v *Invitation) gatewayShell() string {
 	if v.NoMasquerade {
 		routed = lans
 	}
-	var hops, probers []netip.Addr
-	for _, target := range v.GatewayTo {
-		prober, _ := nexthop.Prober(v.Network, target.Addr())
-		hops, probers = append(hops, nexthop.Of(v.Network, target)), append(probers, prober)
-	}
 	return strings.NewReplacer(
 		"@GATEWAY_RANGES@", words(v.GatewayTo), "@TWO_WAY@", words(twoWay), "@ROUTED@", words(routed),
-		"@HOPS@", words(hops), "@PROBERS@", words(probers), "@FORWARD@", firewallShell+"\n"+rulesShell+"\n"+forwardShell,
+		"@HOPS@", words(v.Hops), "@PROBERS@", words(v.Probers), "@FORWARD@", firewallShell+"\n"+rulesShell+"\n"+forwardShell,
 	).Replace(gatewayShell)
 }
 

@@ -127,6 +127,8 @@ type Invitation struct {
 	MovesFrom vl2.NetworkID
 
 	GatewayTo    []netip.Prefix // ranges to which the device forwards packets
+	Hops         []netip.Addr   // the virtual next hops of these ranges, for which it answers
+	Probers      []netip.Addr   // the addresses from which members test it
 	SiteToSite   bool           // hosts in those ranges may open connections into the network
 	NoMasquerade bool           // packets from and to those ranges keep their source address; those to the internet never do
 }

@@ -1,11 +1,8 @@
-// Package nexthop computes the virtual addresses of routes through gateways.
+// Package nexthop computes the virtual IPv6 addresses of routes through gateways.
 //
 // A client never changes the gateway of a route that it holds. So the route leads to a virtual next hop, as in VRRP, and the cluster tells
-// each device which MAC has that address.
-//
-// The addresses are hashes of the network and the range. Nothing is allocated or stored, so they are the same in every member, backup and
-// network file, and the install command of a gateway can have them before its route exists. They lie outside of all subnets: in the
-// reserved range 240.0.0.0/5, and among the link-local addresses of IPv6. So they take no address from the devices.
+// each device which MAC has that address. In IPv6 the next hop is link-local, and a hash of the network and the range. In IPv4 it must be
+// in the subnet, so package network reserves it.
 package nexthop
 
 import (
@@ -16,66 +13,36 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
+// The addresses end in 32 bits of a hash.
 var (
-	// RangeIPv4 has all virtual addresses of IPv4.
-	RangeIPv4 = netip.MustParsePrefix("240.0.0.0/5")
-	rangeIPv6 = netip.MustParsePrefix("fe80::726f:6f74:0:0/96")
-	// Routers forward no packet with a link-local source.
-	probesIPv6 = netip.MustParsePrefix("fd72:6f6f:7464::/96")
+	linkLocal = netip.MustParseAddr("fe80::726f:6f74:0:0")
+	routable  = netip.MustParseAddr("fd72:6f6f:7464::") // routers forward no packet with a link-local source
 )
 
-// purpose keeps the hashes of different kinds of addresses apart. The values are part of the protocol.
-type purpose byte
-
-const (
-	forRoute   purpose = 1
-	forDeadEnd purpose = 2
-	forProbes  purpose = 3
-)
-
-// Of returns the next hop of the routes to a range. The gateways of these routes answer for it.
+// Of returns the next hop of the routes to an IPv6 range. The gateways of these routes answer for it.
 func Of(id vl2.NetworkID, target netip.Prefix) netip.Addr {
-	return derive(linkRange(target.Addr()), id, forRoute, target)
+	return endingIn(linkLocal, Hash(id, target))
 }
 
-// DeadEnd returns an address for which nobody answers, in the IP version of another address.
-func DeadEnd(id vl2.NetworkID, like netip.Addr) netip.Addr {
-	return derive(linkRange(like), id, forDeadEnd, netip.Prefix{})
+// Prober returns the IPv6 address from which members test gateways. link is where a gateway sends the answers.
+func Prober(id vl2.NetworkID) (source, link netip.Addr) {
+	hash := Hash(id, netip.Prefix{})
+	return endingIn(routable, hash), endingIn(linkLocal, hash)
 }
 
-// Prober returns the address from which members test gateways, in the IP version of another address. link is where a gateway sends the
-// answers; in IPv4 it is the same address.
-func Prober(id vl2.NetworkID, like netip.Addr) (source, link netip.Addr) {
-	link = derive(linkRange(like), id, forProbes, netip.Prefix{})
-	if like.Is4() {
-		return link, link
-	}
-	return derive(probesIPv6, id, forProbes, netip.Prefix{}), link
-}
-
-// IsVirtual reports whether an address may be a next hop or a dead end.
-func IsVirtual(ip netip.Addr) bool { return linkRange(ip).Contains(ip) }
-
-func linkRange(like netip.Addr) netip.Prefix {
-	if like.Is4() {
-		return RangeIPv4
-	}
-	return rangeIPv6
-}
-
-// derive fills the host bits of a range, which are at most 32, with a hash.
-func derive(in netip.Prefix, id vl2.NetworkID, why purpose, target netip.Prefix) netip.Addr {
-	var input [8 + 1 + 16 + 1]byte
+// Hash returns the number from which the next hop of a range is derived.
+func Hash(id vl2.NetworkID, target netip.Prefix) uint32 {
+	var input [8 + 16 + 1]byte
 	binary.BigEndian.PutUint64(input[:], uint64(id))
-	input[8] = byte(why)
-	if target.IsValid() {
-		first := target.Addr().As16()
-		copy(input[9:], first[:])
-		input[25] = byte(target.Bits())
-	}
+	first := target.Addr().As16()
+	copy(input[8:], first[:])
+	input[24] = byte(target.Bits())
 	hash := sha256.Sum256(input[:])
-	hostBits := in.Addr().BitLen() - in.Bits()
-	b := in.Addr().As16()
-	binary.BigEndian.PutUint32(b[12:], binary.BigEndian.Uint32(b[12:])|binary.BigEndian.Uint32(hash[:])>>(32-hostBits))
-	return netip.AddrFrom16(b).Unmap()
+	return binary.BigEndian.Uint32(hash[:])
+}
+
+func endingIn(prefix netip.Addr, hash uint32) netip.Addr {
+	b := prefix.As16()
+	binary.BigEndian.PutUint32(b[12:], hash)
+	return netip.AddrFrom16(b)
 }

@@ -42,6 +42,11 @@ var (
 		Fix:  "Start it, or remove it from the routes.",
 		Page: "gateways.md#failover", Event: EventGatewayDown, Fields: StatusNotices | MembersNotices,
 	})
+	GatewayNotForwarding = declare(Kind{
+		Code: "gateway-not-forwarding", Severity: Warning, Title: "A gateway does not forward",
+		Fix:  "Check its forwarding, its firewall and its connection to the LAN.",
+		Page: "gateways.md#forwarding", Fields: StatusNotices | MembersNotices,
+	})
 	ServiceTargetDown = declare(Kind{
 		Code: "service-target-down", Severity: Warning, Title: "The target of a service does not answer",
 		Fix:  "Start the server, and let this member reach it.",

@@ -73,7 +73,7 @@ func TestInvitationsMakeGateways(t *testing.T) {
 	for _, v := range []*admin.NewInvitation{exit, second} {
 		r.revoke(&admin.InvitationName{Network: home, ID: v.ID, Cascade: true})
 	}
-	want("after the cascades", "[{192.168.7.0/24 [0000000005]}]")
+	want("after the cascades, which leave a default route", "[{192.168.7.0/24 [0000000005]} {0.0.0.0/0 [0000000005]}]")
 }
 
 func TestGatewaysThatCannotWork(t *testing.T) {

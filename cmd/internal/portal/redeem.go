@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
@@ -124,6 +125,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
 	script.GatewayTo, script.SiteToSite, script.NoMasquerade = v.GatewayTo, v.SiteToSite, v.NoMasquerade
+	script.Hops, script.Probers = gateway.AddressesFor(s, v.Network, v.GatewayTo)
 	if at := p.o.Listens(); at.Addr().Is4() {
 		script.TCP = at
 	}

@@ -121,7 +121,22 @@ func (d *diagnosis) gateway(r *Route) bool {
 	if c := d.keptOut(gateway); c != nil {
 		return d.fail("route", d.aboutGateway(c))
 	}
-	return d.pass("route", "%s through %s%s", r.Target, gateway, d.otherGateways(r))
+	return d.pass("route", "%s through %s%s%s", r.Target, gateway, d.otherGateways(r), withoutNextHop(r))
+}
+
+// withoutNextHop returns a warning about the gateways of a route that do not answer for its next hop, or "".
+func withoutNextHop(r *Route) string {
+	var names []string
+	for _, g := range r.Gateways {
+		if slices.Contains(g.WithoutNextHop, r.Target) {
+			names = append(names, g.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; the next hop of the route is not set up on %s, so traffic through it stops while no member runs: "+
+		"run the install command of a new gateway invitation there", strings.Join(names, " and "))
 }
 
 // otherGateways returns " (pi2 is down)" for the gateways of a route that the sender does not use, or "".

@@ -90,7 +90,7 @@ func (m *gatewayMachine) line(v install.Invitation, ranges ...string) string {
 	v.Planet, v.Network, v.ForeignRoots = install.Planet{World: &vl1.World{}}, gatewayNetwork, []vl1.Address{0x778cde7190}
 	v.Links = []install.Link{{URL: "https://stub/i/code"}}
 	for _, text := range ranges {
-		v.GatewayTo = append(v.GatewayTo, netip.MustParsePrefix(text))
+		v.GatewayTo, v.Hops = append(v.GatewayTo, netip.MustParsePrefix(text)), append(v.Hops, hopOfRange(text))
 	}
 	if err := os.WriteFile(m.path("/run/line"), []byte(v.Shell()), 0o600); err != nil {
 		m.Fatal(err)
@@ -207,13 +207,21 @@ func TestGatewayDirections(t *testing.T) {
 	}
 }
 
+// hopOfRange returns a next hop as the cluster would give it.
+func hopOfRange(text string) netip.Addr {
+	target := netip.MustParsePrefix(text)
+	if target.Addr().Is6() {
+		return nexthop.Of(gatewayNetwork, target)
+	}
+	return netip.AddrFrom4([4]byte{10, 20, 0, byte(200 + target.Bits())})
+}
+
 // answersForHops checks that the gateway answers the unicast probes with which a device confirms its next hops.
 func (m *gatewayMachine) answersForHops(ranges ...string) {
 	m.Helper()
 	for _, text := range ranges {
-		m.sh(`ip -n device route replace 240.0.0.0/5 dev eth0; ip route replace 240.0.0.0/5 dev zt0
-			until ip -n device neigh show %s | grep REACHABLE; do
+		m.sh(`until ip -n device neigh show %s | grep REACHABLE; do
 				ip -n device neigh replace %[1]s dev eth0 lladdr $(cat /sys/class/net/zt0/address) nud probe; sleep 0.5
-			done`, nexthop.Of(gatewayNetwork, netip.MustParsePrefix(text)))
+			done`, hopOfRange(text))
 	}
 }

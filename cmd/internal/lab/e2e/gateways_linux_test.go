@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // office is three members and some sites behind NAT, with real clients. The public addresses are 81.0.0.0/24.
@@ -32,6 +34,7 @@ type office struct {
 	members         []*container
 	router          *container // of the office
 	pi1, pi2        *container
+	printer         *container
 	laptop, tablet  *container
 	planet, network string
 }
@@ -49,7 +52,7 @@ func inOffice(t *testing.T, f func(*office)) {
 	}
 	dir := os.Getenv(insideEnv)
 	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter", "curl", "ping", "nft", "pkill"}, "../../../rootd", "../../../rootctl")
+		inNamespace(t, []string{"ip", "nsenter", "curl", "ping", "nft"}, "../../../rootd", "../../../rootctl")
 		return
 	}
 	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
@@ -59,7 +62,7 @@ func inOffice(t *testing.T, f func(*office)) {
 	o.startCluster()
 	o.router = o.addRouter(7)
 	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)
-	o.addMachine(o.router, printerIP, 0)
+	o.printer = o.addMachine(o.router, printerIP, 0)
 	o.laptop, o.tablet = o.addDevice("laptop", o.addRouter(1), "192.168.1.10", 0), o.addDevice("tablet", o.addRouter(2), "192.168.2.10", 1)
 
 	o.network = regexp.MustCompile(`[0-9a-f]{16}`).FindString(o.ctl("network create home"))
@@ -119,8 +122,23 @@ const memberDir = "/var/lib/rootd"
 func (o *office) rootctl() string { return o.programs.rootctl() + " --data-dir " + memberDir }
 
 func (o *office) startMember(m *container) {
-	m.must("setsid %s -data-dir %s >>/run/rootd.log 2>&1 &", o.programs.rootd(), memberDir)
+	o.launchMember(m)
 	m.until("%s status", o.rootctl())
+}
+
+func (o *office) launchMember(m *container) {
+	m.must("setsid %s -data-dir %s >>/run/rootd.log 2>&1 & echo $! >/run/rootd.pid", o.programs.rootd(), memberDir)
+}
+
+func (o *office) stopMember(m *container, signal string) { endProcess(m, "/run/rootd.pid", signal) }
+
+func (o *office) killClient(c *container) { endProcess(c, c.home+"/zerotier-one.pid", "KILL") }
+
+// endProcess sends a signal to the process in a file, and waits for its end. Nothing in a container collects it, so it stays a zombie.
+func endProcess(c *container, pidFile, signal string) {
+	pid := c.must("cat %s", pidFile)
+	c.must("kill -s %s %s", signal, pid)
+	c.until("! grep -h '^State:' /proc/%s/task/*/status | grep -qv zombie", pid)
 }
 
 func (o *office) startCluster() {
@@ -186,10 +204,18 @@ func (o *office) addressOf(c *container) string {
 
 // usedBy returns the gateway of the office to which the kernel of a device sends.
 func (o *office) usedBy(c *container) (gateway *container, name string) {
-	if strings.Contains(c.must("ip route get "+printerIP), "via "+o.addressOf(o.pi1)+" ") {
+	if _, isFirst := c.try("%s", o.sendsTo(printerIP, o.pi1)); isFirst {
 		return o.pi1, "pi1"
 	}
 	return o.pi2, "pi2"
+}
+
+// sendsTo returns a script that succeeds if the next hop to an address has the MAC of a gateway.
+func (o *office) sendsTo(ip string, gateway *container) string {
+	id, _ := strconv.ParseUint(o.network, 16, 64)
+	mac := net.HardwareAddr(vl2.NetworkID(id).MAC(gateway.address))
+	const script = `ping -c 1 -W 0.2 %s || true; ip neigh show "$(ip route get %[1]s | sed -n 's/.* via \([^ ]*\).*/\1/p')" | grep %s`
+	return fmt.Sprintf(script, ip, mac)
 }
 
 // plug connects a machine of the office to its switch, or cuts it off without a sign.
@@ -204,14 +230,13 @@ func (o *office) silenceAfter(fault func()) (all []time.Duration) {
 	var waiting sync.WaitGroup
 	all = make([]time.Duration, 2)
 	for i, c := range []*container{o.laptop, o.tablet} {
-		ping := procs.StartTest(o.T, c.command("exec ping -i 0.1 "+printerIP))
+		ping := procs.StartTest(o.T, c.command("until ping -n -i 0.1 -c 1 -w 10 "+printerIP+"; do :; done"))
 		waiting.Go(func() {
 			if err := ping.WaitOutput(deadline(o.T), "bytes from"); err != nil {
 				seen, _ := c.try("ip route; %s -j listnetworks; %[1]s peers", c.cli())
 				o.Errorf("the printer does not answer again:\n%s", seen)
 			}
 			all[i] = time.Since(began).Round(100 * time.Millisecond)
-			c.try("pkill -x ping")
 		})
 	}
 	waiting.Wait()
@@ -219,14 +244,19 @@ func (o *office) silenceAfter(fault func()) (all []time.Duration) {
 }
 
 func (o *office) leader() *container {
-	name := regexp.MustCompile(`m(\d)\*? .* leader `).FindStringSubmatch(o.ctl("member list"))
+	var name []string
+	eventually(o.T, "a leader", func() bool {
+		list, _ := o.members[0].try("%s member list", o.rootctl())
+		name = regexp.MustCompile(`m(\d)\*? .* leader `).FindStringSubmatch(list)
+		return name != nil
+	})
 	return o.members[name[1][0]-'1']
 }
 
 // TestGatewayFailsOver unplugs the gateway in use, each second time together with the leader. ROOTD_GATEWAY_TRIALS sets how often.
 func TestGatewayFailsOver(t *testing.T) {
 	inOffice(t, func(o *office) {
-		trials, _ := strconv.Atoi(cmp.Or(os.Getenv("ROOTD_GATEWAY_TRIALS"), "4"))
+		trials := numberFromEnv(t, "ROOTD_GATEWAY_TRIALS", 4)
 		var alone, withLeader []time.Duration
 		for trial := range trials {
 			gateway, name := o.usedBy(o.laptop)
@@ -234,7 +264,7 @@ func TestGatewayFailsOver(t *testing.T) {
 				alone = append(alone, o.silenceAfter(func() { o.plug(gateway, false) })...)
 			} else {
 				leader := o.leader()
-				withLeader = append(withLeader, o.silenceAfter(func() { leader.must("pkill -9 -x rootd"); o.plug(gateway, false) })...)
+				withLeader = append(withLeader, o.silenceAfter(func() { o.stopMember(leader, "KILL"); o.plug(gateway, false) })...)
 				o.startMember(leader)
 				o.awaitVoters()
 			}
@@ -254,22 +284,20 @@ func TestGatewayFailsOver(t *testing.T) {
 	})
 }
 
-// TestGatewayKeptInLoss: no device switches while 2 % of the packets are lost. ROOTD_GATEWAY_LOSS sets for how long.
+// TestGatewayKeptInLoss: no device switches while 5 % of the packets are lost. ROOTD_GATEWAY_LOSS sets for how long.
 func TestGatewayKeptInLoss(t *testing.T) {
 	inOffice(t, func(o *office) {
-		lasts, err := time.ParseDuration(cmp.Or(os.Getenv("ROOTD_GATEWAY_LOSS"), "30s"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		lasts := durationFromEnv(t, "ROOTD_GATEWAY_LOSS", 30*time.Second)
 		o.awaitState("pi1", admin.GatewayUp)
 		o.awaitState("pi2", admin.GatewayUp)
-		o.router.must("nft add rule ip home lan numgen random mod 100 lt 2 counter drop")
+		o.router.must("nft add rule ip home lan numgen random mod 100 lt 5 counter drop")
 		monitor := procs.StartTest(t, o.laptop.command("exec ip -4 monitor route"))
 		ping := procs.StartTest(t, o.laptop.command(fmt.Sprintf("exec ping -q -w %.0f %s", lasts.Seconds(), printerIP)))
 		if _, err := ping.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if changes := o.ctl("changes"); strings.Contains(changes, "is down") || strings.Contains(monitor.Output(), "192.168.7.") {
+		changes := o.ctl("changes")
+		if strings.Contains(changes, ", a gateway of network") || strings.Contains(monitor.Output(), "192.168.7.") {
 			t.Errorf("devices were switched:\n%s\n%s", changes, monitor.Output())
 		}
 		t.Logf("figure: no switch in %s; %s; the router dropped %s", lasts, regexp.MustCompile(`.*packet loss`).FindString(ping.Output()),
@@ -298,12 +326,12 @@ func TestExitNodeAndLAN(t *testing.T) {
 		}
 		for near, c := range []*container{o.laptop, o.tablet} {
 			c.must("ping -c 1 -W 1 %s && exit 1; %s %s", outside, c.cli(), setting)
-			c.until("ip route get %s | grep 'via %s '", outside, o.addressOf(exits[near]))
+			c.until("%s", o.sendsTo(outside, exits[near]))
 			c.until("ping -c 1 -W 1 " + outside)
 		}
-		exits[0].must("pkill -9 -x zerotier-one")
+		o.killClient(exits[0])
 		for _, c := range []*container{o.laptop, o.tablet} {
-			c.until("ip route get %s | grep 'via %s '", outside, o.addressOf(exits[1]))
+			c.until("%s", o.sendsTo(outside, exits[1]))
 			c.until("ping -c 1 -W 1 " + outside)
 		}
 		o.reachPrinter()
@@ -348,7 +376,7 @@ func TestGatewaysUnderAPolicy(t *testing.T) {
 		o.laptop.until(ping)
 		o.plug(o.pi1, false)
 		for _, c := range []*container{o.laptop, o.tablet} {
-			c.until("ip route get %s | grep 'via %s '", printerIP, o.addressOf(o.pi2))
+			c.until("%s", o.sendsTo(printerIP, o.pi2))
 		}
 		o.laptop.until(ping)
 		o.tablet.must("! ping -c 3 -W 1 " + printerIP)
