@@ -176,7 +176,9 @@ func TestWhatAnOperatorHasMade(t *testing.T) {
 		t.Errorf("the operator's token does not yield the secrets of the root: %v", err)
 	}
 
-	s.ctl("operator", "revoke", "ann", "--cascade")
+	if out := s.ctl("operator", "revoke", "ann", "--cascade"); !strings.Contains(out, "m2") {
+		t.Errorf("the machine that has joined with the operator's token is not listed:\n%s", out)
+	}
 	if _, err := ann.Status(ctx); err == nil {
 		t.Error("the revoked certificate works")
 	}
