@@ -242,7 +242,8 @@ func ParseGatewayRoute(text string) (r GatewayRoute, err error) {
 	if r.Target, err = ParseRange(words[0]); err != nil {
 		return r, fmt.Errorf("route %q: %w", text, err)
 	}
-	if words, r.Probe, err = cutProbe(words); err != nil {
+	words, r.Probe, err = cutProbe(words)
+	if err != nil {
 		return r, fmt.Errorf("route %q: %w", text, err)
 	}
 	list, name := &r.Through, []string(nil)
