@@ -79,7 +79,7 @@ func (l *Log) predictRecord(d *draft, state *fsm.State, c fsm.Command) fsm.Audit
 	if err != nil { // the view may be old, so the log decides
 		return d.AuditRecord
 	}
-	return d.with(l.describe(state, after))
+	return d.with((*l.describe)(state, after))
 }
 
 // with returns the record of a draft with details, which may be nil.
@@ -103,7 +103,7 @@ func (l *Log) settleRecord(ctx context.Context, d *draft, predicted fsm.AuditRec
 	}
 	ctx, cancel := context.WithTimeout(ctx, auditWithin)
 	defer cancel()
-	actual := d.with(l.describe(r.Before, r.After))
+	actual := d.with((*l.describe)(r.Before, r.After))
 	if actual != predicted {
 		correction := &fsm.Proposal{Command: &fsm.Audit{Records: []fsm.AuditRecord{actual}}}
 		if _, err := l.replica.Submit(ctx, correction); err != nil {

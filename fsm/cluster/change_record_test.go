@@ -21,7 +21,8 @@ func recordingMember(t *testing.T, level int) *Auditor {
 	propose(t, s, bootstrap)
 	propose(t, s, &fsm.Set{Key: "feature_level", Value: strconv.Itoa(level)})
 	propose(t, s, &fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: recordedNetwork}}})
-	s.log.describe = func(before, after *fsm.State) *admin.ChangeDetails {
+	s.log.describe = new(DescribeFunc)
+	*s.log.describe = func(before, after *fsm.State) *admin.ChangeDetails {
 		old, _ := before.Networks.Network(recordedNetwork)
 		next, _ := after.Networks.Network(recordedNetwork)
 		fields := []admin.FieldChange{{Field: "name", Before: old.Name, After: next.Name}}
@@ -60,9 +61,9 @@ func TestRecordHasWhatTheLogHasDone(t *testing.T) {
 		t.Errorf("a change takes %d requests, and has the record %q", requests, r.What)
 	}
 
-	describe := a.log.describe
-	a.log.describe = func(before, after *fsm.State) *admin.ChangeDetails { // another change comes after the prediction
-		a.log.describe = describe
+	describe := *a.log.describe
+	*a.log.describe = func(before, after *fsm.State) *admin.ChangeDetails { // another change comes after the prediction
+		*a.log.describe = describe
 		propose(t, a.self, renaming("b"))
 		return describe(before, after)
 	}
@@ -90,7 +91,7 @@ func TestFloodOfDetailsStaysBounded(t *testing.T) {
 	}
 	const size = 250_000
 	a := recordingMember(t, fsm.AuditDetailsLevel)
-	a.log.describe = func(_, _ *fsm.State) *admin.ChangeDetails {
+	*a.log.describe = func(_, _ *fsm.State) *admin.ChangeDetails {
 		return &admin.ChangeDetails{Objects: []admin.ChangedObject{{Fields: []admin.FieldChange{{After: strings.Repeat("x", size)}}}}}
 	}
 	for i := range 200 {

@@ -157,7 +157,9 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
-	c.Log.describe = o.DescribeChange
+	if o.DescribeChange != nil {
+		c.Log.describe = &o.DescribeChange
+	}
 	c.self.log = c.Log
 	c.timekeeper = &timekeeper{self: &c.self, reading: make(chan struct{}, 1)}
 	var transport raft.Transport

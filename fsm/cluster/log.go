@@ -25,8 +25,8 @@ type Log struct {
 
 	timekeeper *timekeeper
 
-	name     string       // of this member, for the records of changes
-	describe DescribeFunc // may be nil
+	name     string        // of this member, for the records of changes
+	describe *DescribeFunc // may be nil; a function would make the struct incomparable, which breaks the Go API
 	// newDetails counts the bytes of details that this member has added to the audit log since it last removed some.
 	newDetails atomic.Int64
 

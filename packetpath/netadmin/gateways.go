@@ -88,14 +88,19 @@ func (svc *Service) describeGateways(state *fsm.State, n *network.Network) (all 
 	for a := range n.Gateways() {
 		h := svc.health.Of(state).Get(gateway.Key{Network: n.ID, Device: a})
 		g := admin.Gateway{Address: a, Name: gatewayName(state.Networks, n, a), State: string(h.State), Since: time.UnixMilli(h.Since).UTC()}
-		g.NotForwarding = rangesOf(n, a, func(target netip.Prefix) bool { return !h.Forwards(target) })
-		g.WithoutNextHop = rangesOf(n, a, func(target netip.Prefix) bool { return h.Failing.Has(gateway.CheckHop, target) })
+		failures := admin.GatewayFailures{
+			NotForwarding:  rangesOf(n, a, func(target netip.Prefix) bool { return !h.Forwards(target) }),
+			WithoutNextHop: rangesOf(n, a, func(target netip.Prefix) bool { return h.Failing.Has(gateway.CheckHop, target) }),
+		}
+		if len(failures.NotForwarding)+len(failures.WithoutNextHop) > 0 {
+			g.Failures = &failures
+		}
 		switch {
 		case !state.Networks.DeviceOrEmpty(n.ID, a).Authorized:
 			g.State, g.Since = admin.GatewayOut, time.Time{}
 		case h.State == gateway.Unknown:
 			g.State, g.Since = admin.GatewayUnknown, time.Time{}
-		case h.State != gateway.Down && len(g.NotForwarding) > 0:
+		case h.State != gateway.Down && len(failures.NotForwarding) > 0:
 			g.State = admin.GatewayNotForwarding
 		case h.State == gateway.Back:
 			g.Returns = time.UnixMilli(h.HoldDownEnd()).UTC()
@@ -152,7 +157,7 @@ func (svc *Service) gatewayProblems() (all []problem.Problem) {
 	for _, g := range dropping[:min(len(dropping), most)] {
 		all = append(all, problem.GatewayNotForwarding.Newf(g.Network.ID.String()+"/"+g.Address.String(),
 			"network %s (%s): gateway %s does not forward to %s: on it, run sh /etc/zerotier-gateway/%[1]s check",
-			g.Network.ID, g.Network.Name, g.Name, strings.Join(each(g.NotForwarding, netip.Prefix.String), " and ")))
+			g.Network.ID, g.Network.Name, g.Name, strings.Join(each(g.Failures.NotForwarding, netip.Prefix.String), " and ")))
 	}
 	if len(dropping) > most {
 		all = append(all, problem.GatewayNotForwarding.Newf("",

@@ -40,6 +40,12 @@ type Gateway struct {
 	State   string      `json:"state"` // such as [GatewayUp]
 	Since   time.Time   `json:"since,omitzero"`
 	Returns time.Time   `json:"returns,omitzero"` // when its devices return, if it is back and stays well
+	// Failures are the probes that it fails, if there are any.
+	Failures *GatewayFailures `json:"failures,omitempty"`
+}
+
+// GatewayFailures are the ranges for which a gateway fails a probe.
+type GatewayFailures struct {
 	// NotForwarding has the ranges for which it fails a probe that another gateway passes.
 	NotForwarding []netip.Prefix `json:"not_forwarding,omitempty"`
 	// WithoutNextHop has the ranges for whose virtual next hop it does not answer. Devices then need the cluster to keep using it.

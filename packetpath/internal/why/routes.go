@@ -128,7 +128,7 @@ func (d *diagnosis) gateway(r *Route) bool {
 func withoutNextHop(r *Route) string {
 	var names []string
 	for _, g := range r.Gateways {
-		if slices.Contains(g.WithoutNextHop, r.Target) {
+		if g.Failures != nil && slices.Contains(g.Failures.WithoutNextHop, r.Target) {
 			names = append(names, g.Name)
 		}
 	}

@@ -170,7 +170,7 @@ func (l *policyLab) changeUnderTraffic(addresses []string) {
 		applied := time.Now()
 		took := l.timeUntil(change.to, change.wantOpen)
 		l.Logf("figure: %s is applied in %.1f s, and holds %.1f s later", change.what, applied.Sub(began).Seconds(), took.Seconds())
-		if took > 3*time.Second {
+		if took > rightsHoldWithin {
 			l.Errorf("%s holds only after %s", change.what, took)
 		}
 	}

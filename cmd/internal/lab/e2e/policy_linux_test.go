@@ -52,6 +52,9 @@ type policyClient struct {
 	tap     *frameTap
 }
 
+// rightsHoldWithin is the time in which a change of rights must take effect: see docs/policy.md.
+const rightsHoldWithin = 3 * time.Second
+
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.
 func TestPolicyOnRealClients(t *testing.T) {
@@ -76,13 +79,14 @@ func TestPolicyOnRealClients(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		c := model.Random(r, addresses, false)
 		l.apply(seed, c)
+		// Owners and the policy change within a second, and clients read the tags of another one once a second. The receivers stay silent.
+		wait.For(t.Context(), rightsHoldWithin)
 		l.compareFrames(r, c)
 		l.compareConnections(r, c)
 		l.compareAnswers(r, c)
 		if t.Failed() {
 			t.Fatalf("seed %d:\n%s%+v", seed, c.Text(), c)
 		}
-		wait.For(t.Context(), 1100*time.Millisecond) // clients read the tags of another one once a second
 	}
 	t.Logf("figure: %d policies: %d of %d frames have passed, and %d of %d connections were opened, all as the sentences say",
 		policies, l.passed, l.frames, l.opened, l.connections)
