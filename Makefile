@@ -13,7 +13,7 @@ RELAY    ?=
 BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
-RELEASE  ?= 2beb4984
+RELEASE  ?= e1fbaa18
 BASE     ?= df3d16cd
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
@@ -231,12 +231,12 @@ soak-turns: ## Let real clusters upgrade themselves under clients, with bad vers
 build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; GO=$(GO) scripts/build-release.sh $(1) "$$dir"
 
 .PHONY: upgrade-from
-upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=2beb4984]
+upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=e1fbaa18]
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl ./cmd/internal/lab/e2e -timeout 40m -run 'Release$$' -v
 
 .PHONY: release-data
-release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=2beb4984] FILE=x.tar.gz
+release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=e1fbaa18] FILE=x.tar.gz
 	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/rootd/testdata/NAME.tar.gz))
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \

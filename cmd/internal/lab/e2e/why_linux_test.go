@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -73,7 +74,15 @@ func TestWhyBesideRelease(t *testing.T) {
 		}
 	}
 	want(atNew, true, "", "all is well")
-	want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its member, m1, runs an older version")
+	version, err := exec.CommandContext(t.Context(), binaries{release}.rootctl(), "version").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if hasNoTestPackets := strings.Contains(string(version), "feature level 4"); hasNoTestPackets {
+		want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its member, m1, runs an older version")
+	} else {
+		want(atOld, true, "", "all is well")
+	}
 	l.setRules("drop icmp 8 -1;\naccept;")
 	want(atOld, false, admin.CauseRule, "drop in line 1")
 	l.filter(atOld.Router.Machine, "forward", "drop")
