@@ -175,8 +175,9 @@ func TestAdoptFromCentral(t *testing.T) {
 		}
 		s.says(fmt.Sprint(n.Authorized, " devices have not moved yet"), "network", "device", "list", "office")
 		at := "POST /i/" + path.Base(first.Move.Link)
-		s.visitor(0).gets(http.StatusForbidden, "shut this device out", at+"/redeem", form("device", members[3].Identity.Address.String()))
-		s.visitor(0).gets(http.StatusForbidden, "moves only devices", at+"/redeem", form("device", "8a1b2c3d4e"))
+		for _, shutOutOrUnknown := range []string{members[3].Identity.Address.String(), "8a1b2c3d4e"} { // the link does not tell them apart
+			s.visitor(0).gets(http.StatusForbidden, "moves only devices", at+"/redeem", form("device", shutOutOrUnknown))
+		}
 		s.ctl("network", "delete", "office", "--yes")
 	}
 	for _, table := range []string{flattened(legacy, true), flattened(legacy, false), flattened(current, true), flattened(current, false)} {

@@ -38,27 +38,27 @@ func TestPolicyCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	says("network create home")
-	for address, name := range map[string]string{"1000000001": "laptop", "1000000002": "printer", "1000000003": "pi"} {
+	for address, name := range map[string]string{"1000000001": "laptop", "1000000002": "printer", "1000000003": "pi", "1000000004": "vault"} {
 		says("network device authorize home " + address)
 		says("network device name home " + address + " " + name)
 	}
 	says("network service add home dns")
 	b.ctl(t, m, "network", "set", "home", "--add-route", "192.168.7.0/24 through pi")
 
-	says("network rules set home DIR/home.policy --check", "is good: a policy of 4 sentences")
-	says("network rules set home DIR/home.policy --dry-run", "+ everybody reaches dns", "lose each other and 192.168.7.0/24")
-	says("network policy set home DIR/home.policy", "network home has a policy of 4 sentences", "no route leads to internet")
+	says("network rules set home DIR/home.policy --check", "is good: a policy of 5 sentences")
+	says("network rules set home DIR/home.policy --dry-run", "+ everybody reaches dns", "can no longer reach")
+	says("network policy set home DIR/home.policy", "network home has a policy of 5 sentences", "no route leads to internet")
 	says("network device set home laptop --tag role=staff")
-	says("network rules explain home laptop printer", `line 4: "staff reaches printer on tcp/9100"`, "no sentence lets laptop reach printer")
+	says("network rules explain home laptop printer", `line 8: "staff reach printer on tcp/9100"`, "no sentence lets laptop reach printer")
 	says("network rules explain home laptop 192.168.7.9 icmp", "no sentence lets laptop reach 192.168.7.9 on icmp")
-	says("network device name home printer lp --dry-run", "laptop loses printer on tcp/9100")
+	says("network device name home printer lp --dry-run", "laptop can no longer reach printer on tcp/9100")
 	says("changes", "policy changed")
 
 	says("snapshot save --no-secrets DIR/with-policy")
 	says("network rules set home DIR/open.rules", "the rules replace the policy")
-	says("snapshot restore DIR/with-policy --network home --yes", "staff reaches printer")
+	says("snapshot restore DIR/with-policy --network home --yes", "staff reach printer")
 	m.Kill()
 	startAndWait(t, m)
 	says("network rules show home", policy)
-	says("network rules explain home laptop printer tcp/9100", "line 4")
+	says("network rules explain home laptop printer tcp/9100", "line 8")
 }

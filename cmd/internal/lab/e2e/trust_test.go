@@ -176,7 +176,7 @@ func TestWhatAnOperatorHasMade(t *testing.T) {
 		t.Errorf("the operator's token does not yield the secrets of the root: %v", err)
 	}
 
-	if out := s.ctl("operator", "revoke", "ann", "--cascade"); !strings.Contains(out, "m2") {
+	if out := s.ctl("operator", "revoke", "ann", "--cascade"); !strings.Contains(out, "for member "+used.ID) {
 		t.Errorf("the machine that has joined with the operator's token is not listed:\n%s", out)
 	}
 	if _, err := ann.Status(ctx); err == nil {

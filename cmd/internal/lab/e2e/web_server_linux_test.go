@@ -113,7 +113,7 @@ func TestBesideNginx(t *testing.T) {
 	// nginx does not pass the name on yet.
 	h.says(`served +no\n(?s:.*)status 404`, "rootctl pages set "+siteName+" --no-acme")
 	h.says(`NOT SERVED(?s:.*)status 404`, "rootctl status")
-	h.says(`PROBLEM: .*status 404.*\[pages\]`, "rootctl doctor")
+	h.says(`PROBLEM: .*status 404.*\[portal-unreached\]`, "rootctl doctor")
 	h.says("exit 1", "rootctl pages status || echo exit $?")
 	h.says(h.address+":8443/i/", "rootctl network invite home")
 
