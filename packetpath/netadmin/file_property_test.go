@@ -224,7 +224,32 @@ func TestFileHasEveryField(t *testing.T) {
 	}
 }
 
-// TestFileConverges: any file can be applied to any state of its network, the dry run is true, and one run is enough.
+// forgetOtherDevices forgets the devices of a network that it does not have in another cluster.
+func forgetOtherDevices(t *testing.T, c, other *Service, id vl2.NetworkID) {
+	t.Helper()
+	q := &admin.DeviceChanges{Network: id}
+	for d := range c.view.State().Networks.Devices(id) {
+		if _, known := other.view.State().Networks.Device(id, d.Address); !known {
+			q.Devices = append(q.Devices, admin.DeviceChange{Address: d.Address, Forget: true})
+		}
+	}
+	if _, err := c.changeDevices(t.Context(), q, fromFrontEnd); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// refusesHopInUse reports whether a file was refused because it gives away the address of a next hop that the network has. Gateways hold
+// that address, so it cannot move.
+func refusesHopInUse(c *Service, id vl2.NetworkID, file []byte, err error) bool {
+	n, _ := c.view.State().Networks.Network(id)
+	return slices.ContainsFunc(n.Hops, func(h network.Hop) bool {
+		isInFile := strings.Contains(string(file), `"`+h.Address.String()+`"`)
+		return isInFile && strings.Contains(err.Error(), h.Address.String()+": it is reserved for "+h.Purpose())
+	})
+}
+
+// TestFileConverges: any file can be applied to any state of its network, unless it takes a next hop. The dry run is true, and one run is
+// enough.
 func TestFileConverges(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		target := drawSample(r)
@@ -233,6 +258,9 @@ func TestFileConverges(t *testing.T) {
 		c, _ := drawSample(r).create(t, r.Fatal)
 		q := admin.NetworkFile{File: []byte(exported(t, source, id)), Prune: true, DryRun: true}
 		shown, err := c.ApplyNetwork(t.Context(), &q)
+		if err != nil && refusesHopInUse(c, id, q.File, err) {
+			return
+		}
 		if err != nil {
 			r.Fatalf("%v\n%s", err, q.File)
 		}
@@ -248,6 +276,7 @@ func TestFileConverges(t *testing.T) {
 		if again, err := c.ApplyNetwork(t.Context(), &q); err != nil || again.Applied {
 			r.Fatalf("the second run: %+v, %v\n%s", again, err, q.File)
 		}
+		forgetOtherDevices(t, c, source, id) // a pruned device keeps its name, and an export then names a gateway of that name by address
 		settings := func(c *Service) string {
 			before, _, _ := strings.Cut(exported(t, c, id), "\n[devices.")
 			return before
