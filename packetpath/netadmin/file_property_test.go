@@ -224,20 +224,6 @@ func TestFileHasEveryField(t *testing.T) {
 	}
 }
 
-// forgetOtherDevices forgets the devices of a network that it does not have in another cluster.
-func forgetOtherDevices(t *testing.T, c, other *Service, id vl2.NetworkID) {
-	t.Helper()
-	q := &admin.DeviceChanges{Network: id}
-	for d := range c.view.State().Networks.Devices(id) {
-		if _, known := other.view.State().Networks.Device(id, d.Address); !known {
-			q.Devices = append(q.Devices, admin.DeviceChange{Address: d.Address, Forget: true})
-		}
-	}
-	if _, err := c.changeDevices(t.Context(), q, fromFrontEnd); err != nil {
-		t.Fatal(err)
-	}
-}
-
 // refusesHopInUse reports whether a file was refused because it gives away the address of a next hop that the network has. Gateways hold
 // that address, so it cannot move.
 func refusesHopInUse(c *Service, id vl2.NetworkID, file []byte, err error) bool {
@@ -276,7 +262,6 @@ func TestFileConverges(t *testing.T) {
 		if again, err := c.ApplyNetwork(t.Context(), &q); err != nil || again.Applied {
 			r.Fatalf("the second run: %+v, %v\n%s", again, err, q.File)
 		}
-		forgetOtherDevices(t, c, source, id) // a pruned device keeps its name, and an export then names a gateway of that name by address
 		settings := func(c *Service) string {
 			before, _, _ := strings.Cut(exported(t, c, id), "\n[devices.")
 			return before

@@ -16,7 +16,7 @@ import (
 )
 
 // findGateway returns the device that a route means by a name, an IP address, or a ZeroTier address or its beginning. If a name fits
-// several devices, one that is a gateway already is meant.
+// several devices, one that is a gateway already is meant, unless only another one has exactly that name.
 func findGateway(n *network.Network, devices iter.Seq[*network.Device], text string) (vl1.Address, error) {
 	text = strings.TrimSpace(text)
 	ip, _ := netip.ParseAddr(text) // it is invalid for a name
@@ -34,7 +34,8 @@ func findGateway(n *network.Network, devices iter.Seq[*network.Device], text str
 			gateways = append(gateways, similar[len(similar)-1])
 		}
 	}
-	if len(gateways) == 1 {
+	isExact := func(d admin.Device) bool { return d.Name == text }
+	if len(gateways) == 1 && (isExact(gateways[0]) || !slices.ContainsFunc(similar, isExact)) {
 		similar = gateways
 	}
 	return admin.MatchDevice(similar, text)

@@ -3,6 +3,7 @@ package netadmin
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -187,6 +188,20 @@ func TestDefaultRouteKeepsItsLastGateway(t *testing.T) {
 		routes := WithoutGateways(n, all[:gone], []netip.Prefix{admin.Internet}).(*fsm.Network).To.GatewayRoutes
 		if len(routes) != 1 || len(routes[0].Through) != want {
 			t.Errorf("without %d gateways: %+v", gone, routes)
+		}
+	}
+}
+
+// TestExactNameGoesBeforeAGateway: an exported file must not make another device the gateway, because that has a similar name.
+func TestExactNameGoesBeforeAGateway(t *testing.T) {
+	n := &network.Network{GatewayRoutes: []network.GatewayRoute{{Through: []vl1.Address{1}}}}
+	for _, c := range []struct {
+		gateway, other string
+		want           vl1.Address
+	}{{"pi", "pi", 1}, {"PI", "Pi", 1}, {"pi\u00a0", "pi", 2}, {"Pi", "pi", 2}} {
+		devices := []*network.Device{{Address: 1, Name: c.gateway}, {Address: 2, Name: c.other}}
+		if got, err := findGateway(n, slices.Values(devices), "pi"); got != c.want || err != nil {
+			t.Errorf("the gateway is called %q, and another device %q: got %s, %v", c.gateway, c.other, got, err)
 		}
 	}
 }
