@@ -72,13 +72,22 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
 		{"docs/why.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
-		{"docs/gateways.md", nil},
-		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
-		{"docs/policy.md", []step{{
-			at: "# home.policy", save: "/release/home.policy",
-			before: `rootctl network delete home --yes; rootctl network create home; rootctl network device authorize home 8a1b2c3d4e 77aa00bb11
-				rootctl network device name home 8a1b2c3d4e laptop; rootctl network device name home 77aa00bb11 printer`,
+		{"docs/gateways.md", []step{{
+			at: `sudo rootctl network set home --add-route`,
+			before: `rootctl network device authorize home 77aa00cc01 77aa00cc02
+				rootctl network device name home 77aa00cc01 pi1; rootctl network device name home 77aa00cc02 pi2`,
 		}}},
+		{"docs/device-tables.md", []step{{at: "Devices of the shop", save: "/release/devices.csv"}}},
+		{"docs/policy.md", []step{
+			{
+				at: "# office.policy", save: "/release/office.policy",
+				before: `rootctl network delete office --yes || true; rootctl network create office; rootctl network service add office dns
+					rootctl network device authorize office 8a1b2c3d4e 77aa00bb11 77aa00bb12; rootctl network device name office 8a1b2c3d4e laptop
+					rootctl network device name office 77aa00bb11 printer; rootctl network device name office 77aa00bb12 vault`,
+			},
+			{at: "echo 'tag role", before: "rootctl network delete office --yes; rootctl network create office"}, // it has no policy yet
+			{at: "sudo rootctl network rules history", keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
+		}},
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
 			{at: "ping laptop", not: "needs a system resolver on the device"},
@@ -162,7 +171,10 @@ var scenarios = map[string]scenario{
 			{at: "npx", not: "TestGeneratedClient runs it"},
 		}},
 		{"docs/consistency.md", nil},
-		{"docs/security.md", []step{{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}}}, // the CA is new
+		{"docs/security.md", []step{
+			{at: "sudo rootctl changes --what", replace: []string{"laptop", "home"}, keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
+			{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}, // the CA is new
+		}},
 		{"docs/install.md#uninstall", []step{
 			{at: "sudo apt purge", not: "TestUnit does it", before: "systemctl disable --now rootd"},
 		}},
@@ -241,9 +253,15 @@ var scenarios = map[string]scenario{
 				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes"},
 				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
 			},
+			{at: "sudo rootctl changes", not: needsOldMember},
+			{at: "sudo rootctl backup save", not: needsOldMember},
+			{at: "sudo rootctl recover --dry-run", not: needsOldMember},
+			{at: "sudo rootctl recover", not: needsOldMember},
 		}},
 	}},
 }
+
+const needsOldMember = "needs a member that a restore has superseded: TestDisasters rescues its changes"
 
 // thirdMachine repeats the setup on the third machine, which docs/second-cluster.md leaves to the reader. It also writes the script that restarts
 // a member.
