@@ -38,6 +38,7 @@ prepare() {
   # shellcheck disable=SC2016 # the web server sets it
   printf '#!/bin/busybox sh\necho\necho "$REMOTE_ADDR"\n' >/srv/www/cgi-bin/source
   chmod +x /srv/www/cgi-bin/source
+  systemctl stop nginx 2>/dev/null || true # the machine has the packages of its host, and another test needs this one
   busybox httpd -h /srv/www
   add_host device zt0 10.20.0.1 10.20.0.2 fd20::1 fd20::2
   add_host lan lan0 192.168.7.11 192.168.7.50 2001:db8:7::11 2001:db8:7::50
