@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -213,7 +212,7 @@ func (o *office) usedBy(c *container) (gateway *container, name string) {
 // sendsTo returns a script that succeeds if the next hop to an address has the MAC of a gateway.
 func (o *office) sendsTo(ip string, gateway *container) string {
 	id, _ := strconv.ParseUint(o.network, 16, 64)
-	mac := net.HardwareAddr(vl2.NetworkID(id).MAC(gateway.address))
+	mac := vl2.NetworkID(id).MAC(gateway.address)
 	const script = `ping -c 1 -W 0.2 %s || true; ip neigh show "$(ip route get %[1]s | sed -n 's/.* via \([^ ]*\).*/\1/p')" | grep %s`
 	return fmt.Sprintf(script, ip, mac)
 }
