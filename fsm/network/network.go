@@ -67,7 +67,7 @@ type Network struct {
 	Policy                                string        // sentences that take the place of Rules; package controller compiles them
 	PolicyLevel                           uint16        // the feature level whose grammar and rules the policy has; 0: [PolicyLevel]
 	RetiredTags                           []Tag         // ascending by ID; removed tags and values, whose numbers no other one may get
-	Tests                                 []string      // who must reach whom, and who must not; package controller runs them
+	Tests                                 []string      // who must reach whom, and who must not; package netadmin runs them
 	Services                              []Service
 	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
 	Records                               []string      // additional DNS records, as in a zone file
