@@ -55,20 +55,26 @@ func (p push) String() string {
 // simClient starts a client of a version family in a city, with two IPv4 sockets.
 func (f *twoRoots) simClient(family string, city int, nat bool) *simClient {
 	f.Helper()
+	n := len(f.clients)
+	addr := netip.AddrFrom4([4]byte{10, 2, byte(n >> 8), byte(n)})
+	return f.startClient(family, identities(f, identityOfClients+n, 1)[0], addr, f.place(city, false, addr), nat)
+}
+
+// startClient starts a client at an address that already has its place.
+func (f *twoRoots) startClient(family string, id *vl1.SecretIdentity, addr netip.Addr, at place, nat bool) *simClient {
+	f.Helper()
 	fam, err := client.FamilyByName(family)
 	if err != nil {
 		f.Fatal(err)
 	}
 	n := len(f.clients)
 	g := &simClient{
-		fleet: f, nat: nat, events: make(chan func()), done: make(chan struct{}), opened: map[hole]time.Time{},
+		fleet: f, place: at, nat: nat, events: make(chan func()), done: make(chan struct{}), opened: map[hole]time.Time{},
 	}
-	o := client.Options{Family: fam, Identity: identities(f, identityOfClients+n, 1)[0], Planet: f.planet, Seed: f.seed + uint64(n), Sockets: [2]int{2, 0}, Jitter: 60}
+	o := client.Options{Family: fam, Identity: id, Planet: f.planet, Seed: f.seed + uint64(n), Sockets: [2]int{2, 0}, Jitter: 60}
 	if g.c, err = client.New(o); err != nil {
 		f.Fatal(err)
 	}
-	addr := netip.AddrFrom4([4]byte{10, 2, byte(n >> 8), byte(n)})
-	g.place = f.place(city, false, addr)
 	var senders []udp.Sender
 	for local, port := range []uint16{9993, 29993} {
 		conn, err := f.udp.Listen(netip.AddrPortFrom(addr, port), udp.Options{})
@@ -238,12 +244,19 @@ func (g *simClient) attached(w *world) table.MemberID {
 // not model.
 func (f *twoRoots) preloadClients(w *world) {
 	f.Helper()
-	var all fsm.Changes
-	for i := range f.expected {
-		id := identities(f, identityOfClients+i, 1)[0]
-		all = append(all, fsm.Change{Address: id.Address, Key: id.Key, HasKey: true})
-	}
-	if _, err := w.leader().cluster.Propose(f.Context(), all); err != nil {
-		f.Fatal(err)
+	w.preload(identities(f, identityOfClients, f.expected))
+}
+
+// preload adds identities to the log without validating them.
+func (w *world) preload(ids []*vl1.SecretIdentity) {
+	w.Helper()
+	for batch := range slices.Chunk(ids, 500) {
+		var all fsm.Changes
+		for _, id := range batch {
+			all = append(all, fsm.Change{Address: id.Address, Key: id.Key, HasKey: true})
+		}
+		if _, err := w.leader().cluster.Propose(w.Context(), all); err != nil {
+			w.Fatal(err)
+		}
 	}
 }

@@ -1,16 +1,13 @@
 package main
 
 import (
-	_ "embed"
-	"encoding/csv"
 	"math/rand/v2"
 	"net/netip"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/lab/cities"
 	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
@@ -24,6 +21,9 @@ type earth struct {
 	udp   *udptest.Network
 	tcp   *muxtest.Network
 	web   web
+
+	cities     cities.Table
+	firstOctet byte // of the members' IPv4 addresses
 
 	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
 	rnd    *rand.Rand // of the network
@@ -42,13 +42,19 @@ type earth struct {
 type place struct {
 	number, city int
 	member       bool
+	lastMile     time.Duration // added to each round trip
 }
 
 // newEarth must be called in a synctest bubble.
 func newEarth(t testing.TB, seed uint64) *earth {
+	table, err := cities.Load()
+	if err != nil {
+		t.Fatal(err)
+	}
 	e := &earth{
 		seed: seed, udp: udptest.NewNetwork(), tcp: muxtest.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
-		ports: []uint16{clientPort}, places: map[netip.Addr]place{}, cuts: map[[2]int]bool{}, stalls: map[int]time.Time{}, rtt: roundTrips(t),
+		ports: []uint16{clientPort}, places: map[netip.Addr]place{}, cuts: map[[2]int]bool{}, stalls: map[int]time.Time{},
+		cities: table, rtt: table.RoundTrip, firstOctet: 10,
 	}
 	e.udp.SetFate(e.fate)
 	e.setLoss(0)
@@ -60,9 +66,14 @@ func (e *earth) at() time.Duration { return time.Since(e.begun) }
 
 // place puts addresses in a city on the map.
 func (e *earth) place(city int, member bool, addrs ...netip.Addr) place {
+	return e.addPlace(place{city: city, member: member}, addrs...)
+}
+
+// addPlace gives a place its number, and puts addresses there.
+func (e *earth) addPlace(p place, addrs ...netip.Addr) place {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	p := place{e.next, city, member}
+	p.number = e.next
 	e.next++
 	for _, a := range addrs {
 		e.places[a] = p
@@ -72,7 +83,7 @@ func (e *earth) place(city int, member bool, addrs ...netip.Addr) place {
 
 // oneWay is how long a packet takes between two places.
 func (e *earth) oneWay(from, to place) time.Duration {
-	return e.rtt(from.city, to.city)/2 + 200*time.Microsecond
+	return (from.lastMile+e.rtt(from.city, to.city)+to.lastMile)/2 + 200*time.Microsecond
 }
 
 // fate decides the delay of a datagram and whether it is dropped.
@@ -142,10 +153,7 @@ func (e *earth) part(a, b place, cut bool) {
 	}
 }
 
-//go:embed testdata/rtt.csv
-var measured string
-
-// Cities of testdata/rtt.csv.
+// The first cities of [cities.Table].
 const (
 	amsterdam = iota
 	dallas
@@ -160,25 +168,3 @@ const (
 	singapore
 	toronto
 )
-
-// roundTrips returns measured round trips between cities.
-func roundTrips(t testing.TB) func(a, b int) time.Duration {
-	t.Helper()
-	r := csv.NewReader(strings.NewReader(measured))
-	r.Comment = '#'
-	rows, err := r.ReadAll()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var table [toronto + 1][toronto + 1]time.Duration
-	for i := range table {
-		for j := range table {
-			ms, err := strconv.ParseFloat(rows[i+1][j+3], 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			table[i][j] = time.Duration(ms * float64(time.Millisecond))
-		}
-	}
-	return func(a, b int) time.Duration { return table[a][b] }
-}

@@ -37,10 +37,7 @@ func inFleet(t *testing.T, seed uint64, alice, bob []int, clients int, f func(*t
 // inFleetOn is like inFleet, but first applies change to the earth.
 func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, clients int, f func(*twoRoots)) {
 	t.Helper()
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
-		e := newEarth(t, seed)
+	onContinents := func(e *earth) {
 		change(e)
 		e.rtt = func(a, b int) time.Duration {
 			if a == b {
@@ -48,7 +45,23 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 			}
 			return far
 		}
-		fl := &twoRoots{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1), expected: clients}
+	}
+	withTwoRoots(t, seed, onContinents, func(fl *twoRoots) {
+		fl.expected = clients
+		fl.settleIn(alice, bob)
+		f(fl)
+	})
+}
+
+// withTwoRoots runs f in a synctest bubble with two clusters that have no members yet. It first applies change to the earth.
+func withTwoRoots(t *testing.T, seed uint64, change func(*earth), f func(*twoRoots)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
+		e := newEarth(t, seed)
+		change(e)
+		fl := &twoRoots{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1)}
 		defer fl.bob.stopAll()
 		defer fl.stopAll()
 		defer func() {
@@ -56,7 +69,6 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 				g.leave()
 			}
 		}()
-		fl.settleIn(alice, bob)
 		f(fl)
 	})
 }

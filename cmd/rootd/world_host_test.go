@@ -92,7 +92,8 @@ func (w *world) hostAt(n int) *host {
 	return &host{
 		ports: w.ports,
 		name:  fmt.Sprintf("%s%d", string("mb"[root]), n),
-		v4:    netip.AddrFrom4([4]byte{10, byte(100 * root), byte(n), 1}), v6: netip.AddrFrom16([16]byte{0: 0xfd, 12: byte(root), 13: byte(n), 15: 1}),
+		v4:    netip.AddrFrom4([4]byte{w.firstOctet, byte(100 * root), byte(n), 1}),
+		v6:    netip.AddrFrom16([16]byte{0: 0xfd, 12: byte(root), 13: byte(n), 15: 1}),
 	}
 }
 
