@@ -1,6 +1,8 @@
 package main
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -24,8 +26,9 @@ func newAPIToken(e *env) *cobra.Command {
 			})
 		},
 	}
-	return group("api-token", "Let scripts use the admin API over HTTPS",
-		"A token has a role, like a login to the console, and may be limited to some networks.", newAPITokenCreate(e), list, newAPITokenRevoke(e))
+	return group("api-token", "Make tokens for the web console and the admin API",
+		"A token logs in to the web console, and lets scripts use the admin API over HTTPS. It has a role, and may be limited to some networks.",
+		newAPITokenCreate(e), list, newAPITokenRevoke(e))
 }
 
 // revokedToken is a token in the output of -o json.
@@ -60,9 +63,11 @@ func newAPITokenCreate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Make a token",
-		Long: "create prints a token, which the cluster cannot show again. While there is one, the portal serves the admin API below /v1. " +
+		Long: "create prints a token, which the cluster cannot show again. While there is one, the portal serves the web console, " +
+			"and the admin API below /v1. " +
 			"The role everything includes join tokens, and with them the root's secrets.",
-		Example: "  rootctl api-token create monitor\n  rootctl api-token create ci --role networks --network builds --ttl 365d",
+		Example: "  rootctl api-token create ann --role networks --ttl 365d\n  rootctl api-token create monitor\n" +
+			"  rootctl api-token create ci --role networks --network builds --ttl 365d",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
 				return err
@@ -81,7 +86,11 @@ func newAPITokenCreate(e *env) *cobra.Command {
 					path += "/" + t.Networks[0].String()
 				}
 				e.fields("token", t.Token, "role", admin.RoleName(t.Role), "until", stamp(t.Expires))
-				e.printf("\nTry it:\n\n  curl %s-H 'Authorization: Bearer %s' %s%s\n", pin, t.Token, t.URL, path)
+				e.printf("\nLog in to the web console with it:\n\n  %s/\n", strings.TrimSuffix(t.URL, "/v1"))
+				e.printf("\nOr try the API:\n\n  curl %s-H 'Authorization: Bearer %s' %s%s\n", pin, t.Token, t.URL, path)
+				if t.Pin != "" {
+					e.note("browsers may warn of the portal's certificate; to get a trusted one, run rootctl portal set NAME|ADDRESS")
+				}
 			})
 		},
 	}

@@ -24,6 +24,7 @@ func (m *member) newPortal() *portal.Portal {
 	o := portal.Options{Cluster: m.cluster, Identity: m.dir.Identity, Networks: m.networks, Listens: m.servesPages, Logger: m.log}
 	o.ForeignRoots, o.ListensIPv6 = m.upstream.Serving, m.servesPagesIPv6
 	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
+	o.Session = m.cfg.Console.Session
 	o.Check = m.cfg.Pages.Check && m.process != nil // in tests, members share a process and have no real network
 	if c := &m.cfg.Console; c.Certificate != "" {
 		o.Certificate = (&certificateFiles{certificate: c.Certificate, key: c.Key}).get

@@ -42,6 +42,10 @@ func (m *member) listenConsole(ctx context.Context) {
 	c := &m.cfg.Console
 	o := console.Options{Names: splitList(c.Names), Session: c.Session, Member: m.cluster.Name(), ID: m.dir.Meta.Cluster[:8] + "-" + m.cluster.Name()}
 	o.IsValid = func(c admin.Credential) bool { return m.portal.Load().Admission.IsValid(c) }
+	o.Directory = filepath.Join(m.dir.Path, "logins")
+	o.ServeToken = func(pages *console.Server, w http.ResponseWriter, r *http.Request) bool {
+		return m.portal.Load().ServeTokenLogin(pages, w, r, r.TLS == nil)
+	}
 	if c.Listen.IsValid() {
 		var err error
 		if !c.Listen.Addr().IsLoopback() {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -35,10 +35,13 @@ const (
 	maxSessions = 1000
 )
 
-// Logins holds login links and sessions. They are only in memory, so a restart ends them. Any goroutine may use it.
+// Logins holds login links, and the sessions that they have begun. A restart ends the links, and the sessions too unless
+// [Options.Directory] is set. Any goroutine may use it.
 type Logins struct {
 	o   Options
 	log *slog.Logger
+	// load reads the stored sessions. It waits for their first use, because during an upgrade the former process still changes them.
+	load func()
 
 	mu       sync.Mutex // guards the following fields
 	links    map[[32]byte]*session
@@ -67,7 +70,9 @@ var _ admin.Console = (*Logins)(nil)
 
 // NewLogins returns the logins of a member.
 func NewLogins(o Options, log *slog.Logger) *Logins {
-	return &Logins{o: o, log: log, links: map[[32]byte]*session{}, sessions: map[[32]byte]*session{}}
+	l := &Logins{o: o, log: log, links: map[[32]byte]*session{}}
+	l.load = sync.OnceFunc(func() { l.sessions = l.readStored() })
+	return l
 }
 
 // OpenConsole implements [admin.Console].
@@ -107,44 +112,67 @@ func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admi
 	}, nil
 }
 
-func expire(all map[[32]byte]*session) {
+// expire removes what has expired, and returns its keys.
+func expire(all map[[32]byte]*session) (expired [][32]byte) {
 	now := time.Now()
-	maps.DeleteFunc(all, func(_ [32]byte, s *session) bool { return !now.Before(s.expires) })
+	for key, s := range all {
+		if !now.Before(s.expires) {
+			delete(all, key)
+			expired = append(expired, key)
+		}
+	}
+	return expired
 }
 
 // login exchanges the key of a link for that of a session. A link works once.
 func (l *Logins) login(key string) (cookie string, s *session) {
+	l.load()
+	linkKey, cookie := sha256.Sum256([]byte(key)), rand.Text()
+	sessionKey := sha256.Sum256([]byte(cookie))
+
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	expire(l.links)
-	expire(l.sessions)
-	k := sha256.Sum256([]byte(key))
-	link := l.links[k]
-	if link == nil || !l.isValid(link) || len(l.sessions) >= maxSessions {
+	expired := expire(l.sessions)
+	if link := l.links[linkKey]; link != nil && l.isValid(link) && len(l.sessions) < maxSessions {
+		delete(l.links, linkKey)
+		s = l.newSession(sessionKey, link, time.Now().Add(l.o.Session))
+		l.sessions[sessionKey] = s
+	}
+	l.mu.Unlock()
+
+	for _, key := range expired {
+		_ = l.removeStored(key) // it logs nobody in, and the next start tries again
+	}
+	if s == nil {
 		return "", nil
 	}
-	delete(l.links, k)
-	cookie = rand.Text()
-	s = &session{user: link.user, rights: link.rights, parent: link.parent, expires: time.Now().Add(l.o.Session), notice: new(notice)}
-	s.lasts = func() bool { return l.find(cookie) != nil }
-	l.sessions[sha256.Sum256([]byte(cookie))] = s
+	l.store(sessionKey, s)
 	return cookie, s
+}
+
+// newSession returns a session with the user and the rights of a link.
+func (l *Logins) newSession(key [32]byte, link *session, expires time.Time) *session {
+	return &session{
+		user: link.user, rights: link.rights, parent: link.parent, expires: expires, notice: new(notice),
+		lasts: func() bool { return l.find(key) != nil },
+	}
 }
 
 // of returns the session of a request, nil if there is none.
 func (l *Logins) of(r *http.Request) *session {
 	for _, c := range r.CookiesNamed(l.o.cookie()) {
-		if s := l.find(c.Value); s != nil {
+		if s := l.find(sha256.Sum256([]byte(c.Value))); s != nil {
 			return s
 		}
 	}
 	return nil
 }
 
-func (l *Logins) find(cookie string) *session {
+func (l *Logins) find(key [32]byte) *session {
+	l.load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if s := l.sessions[sha256.Sum256([]byte(cookie))]; s != nil && l.isValid(s) {
+	if s := l.sessions[key]; s != nil && l.isValid(s) {
 		return s
 	}
 	return nil
@@ -155,13 +183,17 @@ func (l *Logins) isValid(s *session) bool {
 	return time.Now().Before(s.expires) && (s.parent.Kind == "" || l.o.IsValid == nil || l.o.IsValid(s.parent))
 }
 
-// logout ends the session of a request.
-func (l *Logins) logout(r *http.Request) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// logout ends the session of a request. After an error, the session returns with the next restart.
+func (l *Logins) logout(r *http.Request) (err error) {
+	l.load()
 	for _, c := range r.CookiesNamed(l.o.cookie()) {
-		delete(l.sessions, sha256.Sum256([]byte(c.Value)))
+		key := sha256.Sum256([]byte(c.Value))
+		l.mu.Lock()
+		delete(l.sessions, key)
+		l.mu.Unlock()
+		err = errors.Join(err, l.removeStored(key))
 	}
+	return err
 }
 
 func (s *notice) setNotice(done string) {

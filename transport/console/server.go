@@ -46,6 +46,10 @@ type Options struct {
 	ID          string         // keeps cookies apart when a browser reaches several members at one address
 	// IsValid reports whether the credential that has asked for a link still works. nil: a login outlasts it.
 	IsValid func(admin.Credential) bool
+	// Directory keeps the logins by link across restarts. "": they are only in memory.
+	Directory string
+	// ServeToken serves a request that logs in with an API token, or that belongs to such a login, and reports whether it was one.
+	ServeToken func(*Server, http.ResponseWriter, *http.Request) bool
 }
 
 func (o *Options) cookie() string { return "rootd-" + o.ID }
@@ -279,7 +283,10 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 		}
 	}
 	s.mux.HandleFunc("POST /logout", func(w http.ResponseWriter, r *http.Request) {
-		s.logins.logout(r)
+		if err := s.logins.logout(r); err != nil {
+			s.log.Warn("a login was not ended", "error", err)
+		}
+		http.SetCookie(w, &http.Cookie{Name: s.logins.o.cookie(), Path: "/", MaxAge: -1})
 		http.Redirect(w, r, "/", http.StatusSeeOther)
 	})
 	return s
@@ -295,16 +302,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.answeredWithoutLogin(w, r) {
 		return
 	}
-	if r.URL.Path == "/login" {
+	if session := s.logins.of(r); session != nil && r.URL.Path != "/login" {
+		s.serveSession(w, r, session)
+		return
+	}
+	if serve := s.logins.o.ServeToken; serve != nil && serve(s, w, r) {
+		return
+	}
+	if r.URL.Path == "/login" && r.URL.Query().Has("key") {
 		s.login(w, r)
 		return
 	}
-	session := s.logins.of(r)
-	if session == nil {
-		s.showLogin(w, "")
-		return
-	}
-	s.serveSession(w, r, session)
+	LoginPage{Next: NextPage(r)}.Send(w)
 }
 
 func protect(h http.Header) {
@@ -349,12 +358,12 @@ func (s *Server) known(host string) bool {
 
 func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet || r.Header.Get("Sec-Purpose") != "" { // a link preview must not use up the link
-		s.showLogin(w, "")
+		LoginPage{}.Send(w)
 		return
 	}
 	cookie, session := s.logins.login(r.URL.Query().Get("key"))
 	if session == nil {
-		s.showLogin(w, "This link was used already, or is too old.")
+		LoginPage{Why: "This link was used already, or is too old."}.Send(w)
 		return
 	}
 	http.SetCookie(w, &http.Cookie{
@@ -362,15 +371,6 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 	})
 	s.log.Info("login to the console", "name", session.user, "source", r.RemoteAddr)
 	http.Redirect(w, r, "/", http.StatusSeeOther)
-}
-
-var loginPage = template.Must(template.ParseFS(files, "pages/login.html"))
-
-// showLogin sends the page that explains how to log in.
-func (s *Server) showLogin(w http.ResponseWriter, why string) {
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.WriteHeader(http.StatusUnauthorized)
-	_ = loginPage.Execute(w, why)
 }
 
 func (s *Server) request(r *http.Request) *request {

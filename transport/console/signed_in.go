@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// ServeAs serves a person who has signed in elsewhere. rights returns what they may do now, or nil. If the context has an
+// ServeAs serves a person who has signed in elsewhere, or a login by an API token. rights returns what they may do now, or nil. If the context has an
 // [admin.Caller], its credential stays.
 func (s *Server) ServeAs(w http.ResponseWriter, r *http.Request, name string, rights func() *admin.Rights) {
 	if s.answeredWithoutLogin(w, r) {
@@ -18,7 +18,7 @@ func (s *Server) ServeAs(w http.ResponseWriter, r *http.Request, name string, ri
 	}
 	granted := rights()
 	if granted == nil {
-		s.showLogin(w, "")
+		LoginPage{Next: NextPage(r)}.Send(w)
 		return
 	}
 	caller, _ := admin.CallerOf(r.Context())

@@ -13,10 +13,10 @@ import (
 	"github.com/rootd/rootd/transport/join"
 )
 
-const (
-	tokenPrefix     = "rootd-api-" // lets scanners of repositories find it
-	defaultTokenTTL = 90 * 24 * time.Hour
-)
+// TokenPrefix begins each API token, so that scanners of repositories find it.
+const TokenPrefix = "rootd-api-"
+
+const defaultTokenTTL = 90 * 24 * time.Hour
 
 var _ admin.APITokens = (*Service)(nil)
 
@@ -39,7 +39,7 @@ func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) 
 	if !join.ValidName(q.Name) {
 		return nil, admin.Refuse("", "the name of a token has letters, digits, dots and dashes", "")
 	}
-	made := &admin.NewAPIToken{Token: tokenPrefix + rand.Text(), URL: links[0].URL, Pin: links[0].Pin, APIToken: admin.APIToken{
+	made := &admin.NewAPIToken{Token: TokenPrefix + rand.Text(), URL: links[0].URL, Pin: links[0].Pin, APIToken: admin.APIToken{
 		Name: q.Name, Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTokenTTL)).Round(time.Second), Rights: q.Rights,
 	}}
 	admin.Expect(ctx, made)
@@ -71,6 +71,9 @@ func (a *Service) RevokeAPIToken(ctx context.Context, name string) (revoked *adm
 	})
 	return revoked, err
 }
+
+// HasTokens reports whether there is an API token, even an expired one: its owner must get to the page that says so.
+func (a *Service) HasTokens() bool { return records.APITokens.Any(a.state()) }
 
 // TokenOf returns the token with a secret, or nil if there is none that is valid.
 func (a *Service) TokenOf(secret string) *records.APIToken {

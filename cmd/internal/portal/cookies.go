@@ -12,11 +12,12 @@ import (
 type cookie struct {
 	name  string
 	lasts time.Duration
+	plain bool // it is for the console's own port without TLS
 }
 
 var (
-	flowCookie   = cookie{"rootd-flow", 15 * time.Minute}
-	personCookie = cookie{"rootd-person", 12 * time.Hour}
+	flowCookie   = cookie{name: "rootd-flow", lasts: 15 * time.Minute}
+	personCookie = cookie{name: "rootd-person", lasts: 12 * time.Hour}
 )
 
 type envelope struct {
@@ -26,7 +27,8 @@ type envelope struct {
 
 func (p *Portal) newCookie(kind cookie) *http.Cookie {
 	c := &http.Cookie{Name: kind.name, Path: "/", MaxAge: int(kind.lasts.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode}
-	if c.Secure = strings.HasPrefix(p.pages().URL, "https:"); c.Secure {
+	c.Secure = !kind.plain && !strings.HasPrefix(p.pages().URL, "http:")
+	if c.Secure {
 		c.Name = "__Host-" + c.Name // other hosts of the domain cannot set it
 	}
 	return c

@@ -4,7 +4,7 @@
 //	/i/CODE             an invitation: a page for phones, and below it the scripts and what they call
 //	/signin/TOKEN       the page that a ZeroTier client shows; /signin is for phones
 //	/v1/                the admin API, with an API token
-//	all other paths     the console, once a group has a role
+//	all other paths     the console, once there is an API token or a group has a role
 //
 // It keeps nothing but sealed cookies, so any member can take any request.
 package portal

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 )
@@ -55,20 +54,35 @@ func withCredential(r *http.Request, c admin.Credential) *http.Request {
 	return r.WithContext(admin.WithCaller(r.Context(), admin.Caller{Credential: c}))
 }
 
-// serveConsole decides the role anew for each request, so a change of the settings counts at once.
+// serveConsole serves the console to those who have logged in with an API token or through the provider.
 func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
+	hasTokens, hasSignIn := p.Admission.HasTokens(), p.Admission.HasConsole() && p.cameByName(r)
+	if hasTokens && p.ServeTokenLogin(p.operators.Console, w, r, false) {
+		return
+	}
+	isLoginPage := r.URL.Path == "/login" || strings.HasPrefix(r.URL.Path, "/static/")
+	switch {
+	case hasTokens && (isLoginPage || !hasSignIn):
+		p.operators.Console.ServeLogin(w, r)
+	case hasSignIn:
+		p.servePerson(w, r)
+	default:
+		http.NotFound(w, r)
+	}
+}
+
+// servePerson decides the role again for each request, so a change of the settings counts at once.
+func (p *Portal) servePerson(w http.ResponseWriter, r *http.Request) {
 	if p.signedIn(r) != nil && !strings.HasPrefix(r.URL.Path, "/static/") { // the login may just have ended at another member
 		admin.SyncQuickly(r.Context(), p.o.Cluster, http.Header{})
 	}
 	who := p.signedIn(r)
 	rights := func() *admin.Rights { return p.Admission.RightsOf(p.signedIn(r)) }
 	switch {
-	case !p.Admission.HasConsole() || !p.cameByName(r):
-		http.NotFound(w, r)
 	case who == nil:
-		p.show(w, http.StatusUnauthorized, "begin.html", "console")
+		p.show(w, http.StatusUnauthorized, "begin.html", beginPage{For: "console", OffersToken: p.Admission.HasTokens()})
 	case r.URL.Path == "/logout" && r.Method == http.MethodPost:
-		p.logOut(w, r, who)
+		p.logOut(w, r, personCookie, who.Name, func() error { return p.Admission.LogOut(r.Context(), who) })
 	case rights() == nil:
 		p.dropCookie(w, personCookie)
 		p.showFailure(w, noRole(who))
@@ -77,14 +91,29 @@ func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (p *Portal) logOut(w http.ResponseWriter, r *http.Request, who *admission.Person) {
-	if err := http.NewCrossOriginProtection().Check(r); err != nil {
+// beginPage is the page with the button that leads to the provider.
+type beginPage struct {
+	For         string // "console" or "phone"
+	OffersToken bool
+}
+
+// isSameSite reports whether a form comes from the portal itself. If not, it answers with a refusal.
+func isSameSite(w http.ResponseWriter, r *http.Request) bool {
+	err := http.NewCrossOriginProtection().Check(r)
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusForbidden)
+	}
+	return err == nil
+}
+
+// logOut drops the cookie of a login, and calls endAll to end its copies and the user's other logins.
+func (p *Portal) logOut(w http.ResponseWriter, r *http.Request, kind cookie, user string, endAll func() error) {
+	if !isSameSite(w, r) {
 		return
 	}
-	p.dropCookie(w, personCookie)
-	if err := p.Admission.LogOut(r.Context(), who); err != nil {
-		p.o.Logger.Warn("a login was not ended", "name", who.Name, "error", err)
+	p.dropCookie(w, kind)
+	if err := endAll(); err != nil {
+		p.o.Logger.Warn("a login was not ended", "name", user, "error", err)
 		p.showFailure(w, reject(http.StatusServiceUnavailable, "This browser is logged out, but the servers cannot end your other logins "+
 			"at the moment. Log in and out again in a minute."))
 		return

@@ -34,6 +34,8 @@ type Options struct {
 	ForeignRoots func() []vl1.Address
 	// Certificate is the operator's own for the name of the pages. It may be nil.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
+	// Session is how long a login by an API token lasts.
+	Session time.Duration
 	// Proxied is set if this member has a port for a web server.
 	Proxied bool
 	// Check lets the member fetch its own pages. BehindNAT then reports whether an address is its own, but on none of its interfaces.

@@ -206,7 +206,7 @@ func (p *Portal) showPhoneSignIn(w http.ResponseWriter, r *http.Request) { p.sho
 func (p *Portal) showPhoneFor(w http.ResponseWriter, r *http.Request, failure error) {
 	who := p.signedIn(r)
 	if who == nil || p.now().Sub(who.At) > phoneWithin {
-		p.show(w, http.StatusUnauthorized, "begin.html", "phone")
+		p.show(w, http.StatusUnauthorized, "begin.html", beginPage{For: "phone"})
 		return
 	}
 	open := p.Admission.NetworksFor(who)

@@ -7,7 +7,8 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// APITokens are the logins of scripts. They stay, like join tokens: a restore must neither revive one nor lock out the script that runs it.
+// APITokens log scripts in to the admin API, and operators to the console. They stay, like join tokens: a restore must neither
+// revive one nor lock out the script that runs it.
 var APITokens = declare(Stays, Collection[APIToken]{
 	Name: record.APITokens, Noun: "API token", Level: asDocuments, Limit: 1000,
 	Label:    func(t *APIToken) string { return t.Name },
@@ -18,6 +19,8 @@ var APITokens = declare(Stays, Collection[APIToken]{
 type APIToken struct {
 	Row
 	admin.APIToken
+	// Logouts counts the logouts from the console. A login is valid while the count is the one at its beginning.
+	Logouts uint64 `json:"logouts,omitempty"`
 }
 
 // Credential returns the parent of what the token makes.

@@ -197,5 +197,5 @@ func TestRolesAtThePages(t *testing.T) {
 		}
 		s.visitor(0).gets(want, "", c.request, c.body)
 	}
-	s.visitor(0).gets(http.StatusNotFound, "", "GET https://"+s.Members[0].TCP+"/", "")
+	s.visitor(0).gets(http.StatusNotFound, "", "GET https://"+s.Members[0].TCP+"/", "") // all tokens are revoked
 }

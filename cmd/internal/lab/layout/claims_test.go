@@ -130,7 +130,7 @@ var claims = map[string][]claim{
 		{remedy, "rootctl network invitation revoke --cascade", "e2e.TestInvitations e2e.TestRevokedCredentials"},
 	},
 	"an API token": {
-		{gives, "what its role allows", "e2e.TestRolesAtThePages e2e.TestNothingOfOtherNetworks"},
+		{gives, "what its role allows", "e2e.TestRolesAtThePages e2e.TestNothingOfOtherNetworks e2e.TestLoginByToken"},
 		{gives, "with everything, what an operator's certificate can", "e2e.TestRolesAtThePages e2e.TestRevokedCredentials"},
 		{remedy, "rootctl api-token revoke --cascade", "e2e.TestRolesAtThePages e2e.TestRevokedCredentials"},
 	},
