@@ -148,6 +148,14 @@ policylab: ## Compare random policies with real clients behind NAT, as root [ZER
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
 	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
 
+# The part "upgrade" needs another program, so it gets this one with another version.
+.PHONY: globe
+globe: build ## Run two clusters of six in twelve cities [ZEROTIER="…"] [PARTS=goals|jobs|weather] [POSITIONS=none|exact|wrong] [SHORT=1] [BIN=bin]
+	@$(if $(UPGRADES),$(GO) build -ldflags '-w -X $(BUILD).version=$(VERSION)+next' -o bin/next/ ./cmd/rootd)
+	@exec bin/faultlab -globe $(or $(PARTS),goals) -positions $(or $(POSITIONS),none) -bin $(or $(BIN),bin) -seeds $(or $(SEED),1) \
+		$(if $(SHORT),-short) $(if $(UPGRADES),-next bin/next/rootd) $(ARGS) $(ZEROTIER)
+globe: UPGRADES = $(findstring jobs,$(PARTS))$(findstring upgrade,$(PARTS))
+
 .PHONY: soak
 soak: build ## Run the demo for long, with a member killed every 30 s [DURATION=1h] [CLIENTS=200]
 	@exec bin/demo -clients $(CLIENTS) -duration $(or $(DURATION),1h) -relay -kill-every 30s

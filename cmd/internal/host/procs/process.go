@@ -243,3 +243,16 @@ func CPU(pid int) (sum time.Duration, err error) {
 	}
 	return sum, nil
 }
+
+// WakeUps returns how often the threads of a process have gone to sleep. It needs Linux, and leaves out threads that have ended.
+func WakeUps(pid int) (sum int) {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid)) // the pattern is valid
+	for _, file := range threads {
+		text, _ := os.ReadFile(file)
+		_, value, _ := strings.Cut(string(text), "\nvoluntary_ctxt_switches:")
+		var switches int
+		_, _ = fmt.Sscan(value, &switches)
+		sum += switches
+	}
+	return sum
+}

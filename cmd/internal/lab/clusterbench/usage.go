@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -23,11 +22,7 @@ func usageOf(pid int) (u usage, err error) {
 		return u, err
 	}
 	dir := fmt.Sprint("/proc/", pid)
-	threads, _ := filepath.Glob(dir + "/task/*/status") // the pattern is valid
-	for _, status := range threads {
-		switches, _ := counter(status, "voluntary_ctxt_switches") // the thread may have ended
-		u.wakeUps += switches
-	}
+	u.wakeUps = float64(procs.WakeUps(pid))
 	if u.written, err = counter(dir+"/io", "write_bytes"); err != nil {
 		return u, err
 	}

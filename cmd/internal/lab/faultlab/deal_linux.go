@@ -58,8 +58,8 @@ func (l *lab) deal(ctx context.Context, number int, f fault) error {
 			return err
 		}
 	}
-	if err := retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
-		return fmt.Errorf("the clusters did not recover: %w", err)
+	if err := l.awaitWhole(ctx); err != nil {
+		return err
 	}
 	if l.gaveUp {
 		return l.recoverDevices(ctx, 0)

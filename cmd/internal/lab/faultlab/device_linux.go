@@ -55,8 +55,11 @@ func (d *device) String() string { return d.name + "/" + d.version }
 
 func (l *lab) addDevices(ctx context.Context) error {
 	plans := devicePlans
-	if l.nats > 0 {
+	switch {
+	case l.nats > 0:
 		plans = natDevices(l.seed)
+	case l.onGlobe():
+		plans = globeDevices
 	}
 	ids, err := client.ReadIdentities(strings.NewReader(identities), len(plans))
 	if err != nil {

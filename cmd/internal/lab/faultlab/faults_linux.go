@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
@@ -219,10 +218,10 @@ func endpointDropped(ctx context.Context, l *lab) (damage, repair action) {
 	m := l.victim(l.cluster(bob))
 	return action{what: fmt.Sprintf("%v of %s", m.endpoint, m.name), hold: noticed, do: func() error {
 		m.endpoint, m.spare = m.spare, m.endpoint
-		if err := m.configure(); err != nil {
+		if err := l.configure(m); err != nil {
 			return err
 		}
-		if _, err := m.machine.Run(ctx, "", filepath.Join(l.bin, "rootd"), "-config", m.dir+".toml", "-reload"); err != nil {
+		if _, err := m.machine.Run(ctx, "", l.rootd, "-config", m.dir+".toml", "-reload"); err != nil {
 			return err
 		}
 		return retry(ctx, 3*time.Minute, l.planetIsComplete)

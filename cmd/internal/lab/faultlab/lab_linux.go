@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -29,6 +30,10 @@ type lab struct {
 	networks map[string]string // the ID of each controller's network
 	usual    map[string]bool   // what status reports before the first fault
 	result   result
+	rootd    string // the program that members start with
+
+	distances *distances // nil unless the lab is the globe
+	part      string     // of the globe, that runs now
 
 	mu        sync.Mutex // guards what follows, and the traffic of the devices
 	world     judge.World
@@ -36,10 +41,21 @@ type lab struct {
 	probes    []*probe
 	stalled   time.Duration // in this step
 	pinging   bool          // the pairs in the grid of NATs have begun
+	weather   []impairment
+	losses    *rand.Rand // decides which packets the weather loses
 }
 
-// build makes the machines, starts all programs, and waits until the devices reach each other.
-func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
+// build makes the machines, and the internet between them.
+func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) (err error) {
+	l.rootd = filepath.Join(l.bin, "rootd")
+	if l.onGlobe() {
+		l.losses = rand.New(rand.NewPCG(l.seed, 1))
+		l.result.Positions = l.positions
+		l.distances, err = loadDistances()
+		if err != nil {
+			return err
+		}
+	}
 	l.world = judge.World{Members: map[string]*judge.Member{}, Devices: map[string]*judge.Device{}}
 	l.unplugged = map[string]bool{}
 	l.networks = map[string]string{}
@@ -51,10 +67,24 @@ func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
 	}
 	l.internet.Pass = l.pass
 	go func() { fail(l.internet.Run(ctx)) }()
+	return nil
+}
 
+// start starts all programs, and waits until the devices reach each other.
+func (l *lab) start(ctx context.Context) error {
 	if err := l.startRoots(ctx); err != nil {
 		return err
 	}
+	if l.nats > 0 {
+		return l.startClients() // the first ping is a part of the measurement
+	}
+	if err := l.startDevices(ctx); err != nil {
+		return err
+	}
+	return l.awaitDevices(ctx)
+}
+
+func (l *lab) startClients() error {
 	for _, d := range l.devices {
 		if err := l.installClient(d); err != nil {
 			return err
@@ -63,19 +93,31 @@ func (l *lab) build(ctx context.Context, fail context.CancelCauseFunc) error {
 			return err
 		}
 	}
-	if l.nats > 0 {
-		return nil // the first ping is a part of the measurement
+	return nil
+}
+
+// startDevices starts the clients, and their pings and queries.
+func (l *lab) startDevices(ctx context.Context) error {
+	if err := l.startClients(); err != nil {
+		return err
 	}
 	if err := l.openProbes(); err != nil {
 		return err
 	}
 	go l.ask(ctx)
+	return nil
+}
+
+// awaitDevices waits until the devices reach each other, and notes what the members report without a fault.
+func (l *lab) awaitDevices(ctx context.Context) error {
 	if err := l.recoverDevices(ctx, 90*time.Second); err != nil {
 		return err
 	}
-	// The first HELLOs of a new client would hide a fault.
-	if err := sleep(ctx, l.warmUp); err != nil {
-		return err
+	// The first HELLOs of a new client would hide a fault. After the part "steering", they are long past.
+	if l.part == "" {
+		if err := sleep(ctx, l.warmUp); err != nil {
+			return err
+		}
 	}
 	l.usual = map[string]bool{}
 	for _, text := range l.reports(ctx) {

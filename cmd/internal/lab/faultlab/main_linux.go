@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -27,10 +28,11 @@ Usage:
 Examples:
   bin/faultlab -seeds 1-10 -count 50 1.14/zerotier-one 1.16/zerotier-one
   bin/faultlab -bin old/bin -faults alice-dies,port-closed -count 4 -wait 20s 1.16/zerotier-one
+  bin/faultlab -globe goals -short -positions wrong 1.14/zerotier-one 1.16/zerotier-one
   bin/faultlab -calm 1h 1.14/zerotier-one 1.16/zerotier-one
   bin/faultlab -nats 60s -root 1.14/zerotier-one 1.14/zerotier-one 1.16/zerotier-one
 
-Exit codes: 0 all rules held, 1 a rule was broken or the lab failed, 2 wrong usage, 77 this machine cannot run the lab.
+Exit codes: 0 all rules held, 1 a rule was broken, a goal was missed or the lab failed, 2 wrong usage, 77 this machine cannot run the lab.
 `
 
 // options are the command line.
@@ -55,6 +57,13 @@ type options struct {
 	nats         time.Duration
 	otherRoot    string // a zerotier-one in place of the cluster
 	noPrediction bool
+
+	parts      []string // of the globe; none: the lab is the small one
+	short      bool
+	positions  string
+	watchFor   time.Duration
+	weatherFor time.Duration
+	next       string // the rootd of an upgrade
 }
 
 var (
@@ -114,6 +123,12 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	flags.DurationVar(&o.nats, "nats", 0, "deal no faults; pairs behind all kinds of NATs ping for so long, and may find direct paths")
 	flags.StringVar(&o.otherRoot, "root", "", "with -nats: this `zerotier-one` is the root and the controller, in place of rootd")
 	flags.BoolVar(&o.noPrediction, "no-prediction", false, "with -nats: turn relay.prediction_ports off")
+	globe := flags.String("globe", "", "deal no faults; run these `parts` with two clusters of six in twelve cities, separated by commas")
+	flags.BoolVar(&o.short, "short", false, "with -globe: shorten each part, so that the goals take about three minutes")
+	flags.StringVar(&o.positions, "positions", noPositions, "with -globe: what members know of the places of addresses: none, exact or wrong")
+	flags.DurationVar(&o.watchFor, "watch", 5*time.Minute, "with -globe: length of the part steering")
+	flags.DurationVar(&o.weatherFor, "weather", time.Hour, "with -globe: length of the part weather")
+	flags.StringVar(&o.next, "next", "", "with -globe: the `rootd` of the part upgrade; it must differ from that in -bin")
 	flags.StringVar(&o.out, "dir", "", "`directory` for results, logs and captures (default a temporary one, which stays only after a failure)")
 	format := flags.String("o", "table", "table or json")
 	merge := flags.Bool("merge", false, "read the results in the directories of earlier runs")
@@ -150,13 +165,16 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	if err := o.checkNATs(flags.NArg()); err != nil {
 		return o, err
 	}
+	if err := o.checkGlobe(*globe); err != nil {
+		return o, err
+	}
 	if o.seeds, err = parseSeeds(*seeds); err != nil {
 		return o, err
 	}
 	if err := o.findPrograms(flags.Args()); err != nil {
 		return o, err
 	}
-	if o.calm == 0 && o.restarts == 0 && o.nats == 0 {
+	if o.calm == 0 && o.restarts == 0 && o.nats == 0 && !o.onGlobe() {
 		o.deck, err = o.chooseFaults(o.only)
 	}
 	return o, err
@@ -189,6 +207,41 @@ func (o *options) checkNATs(clients int) (err error) {
 	return nil
 }
 
+// checkGlobe chooses the parts of the globe, and checks their options.
+func (o *options) checkGlobe(list string) (err error) {
+	switch {
+	case list == "" && (o.short || o.positions != noPositions || o.next != ""):
+		return errors.New("-short, -positions and -next need -globe")
+	case list == "":
+		return nil
+	case o.calm > 0 || o.restarts > 0 || o.nats > 0 || o.only != "" || o.clusters != 2:
+		return errors.New("-globe excludes -calm, -restarts, -nats, -faults and -clusters")
+	case !slices.Contains([]string{noPositions, exactPositions, wrongPositions}, o.positions):
+		return fmt.Errorf("-positions is %q, but must be none, exact or wrong", o.positions)
+	case o.watchFor < 30*time.Second || o.weatherFor < 30*time.Second:
+		return errors.New("-watch and -weather must be at least 30s")
+	}
+	o.parts, err = chooseParts(list)
+	switch {
+	case err != nil:
+		return err
+	case o.runs("joins") && o.runs("steering"):
+		return errors.New("the parts joins and steering exclude each other, because both begin with new devices")
+	case o.runs("upgrade") != (o.next != ""):
+		return errors.New("the part upgrade and -next need each other")
+	case o.next == "":
+		return nil
+	}
+	o.next, err = filepath.Abs(o.next)
+	if err != nil {
+		return err
+	}
+	if _, err := exec.LookPath(o.next); err != nil {
+		return fmt.Errorf("-next %s is not a program", o.next)
+	}
+	return nil
+}
+
 func printHelp(w io.Writer, flags *flag.FlagSet) {
 	fmt.Fprint(w, usage, "\nFlags:\n")
 	flags.SetOutput(w)
@@ -196,6 +249,13 @@ func printHelp(w io.Writer, flags *flag.FlagSet) {
 	fmt.Fprint(w, "\nFaults:\n")
 	for _, f := range faults {
 		fmt.Fprintf(w, "  %-21s %s\n", f.name, f.about)
+	}
+	fmt.Fprint(w, "\nParts of the globe:\n")
+	for _, p := range parts {
+		fmt.Fprintf(w, "  %-21s %s\n", p.name, p.about)
+	}
+	for _, name := range slices.Sorted(maps.Keys(partGroups)) {
+		fmt.Fprintf(w, "  %-21s %s\n", name, partGroups[name])
 	}
 }
 
@@ -279,6 +339,15 @@ func (o *options) args(seed uint64) []string {
 	args := []string{"-bin", o.bin, "-seeds", fmt.Sprint(seed), "-clusters", fmt.Sprint(o.clusters)}
 	args = append(args, "-wait", o.wait.String(), "-warm-up", o.warmUp.String())
 	switch {
+	case o.onGlobe():
+		args = append(args, "-globe", strings.Join(o.parts, ","), "-positions", o.positions)
+		args = append(args, "-watch", o.watchFor.String(), "-weather", o.weatherFor.String())
+		if o.short {
+			args = append(args, "-short")
+		}
+		if o.next != "" {
+			args = append(args, "-next", o.next)
+		}
 	case o.nats > 0:
 		args = append(args, "-nats", o.nats.String())
 		if o.otherRoot != "" {

@@ -91,6 +91,14 @@ func TestWrongUsage(t *testing.T) {
 		"-nats 5s bin/client":               "at least 30s",
 		"-root bin/client":                  "need -nats",
 		"-nats 1m -root missing bin/client": "is not a program",
+		"-short":                            "need -globe",
+		"-globe goals,rain":                 `no part "rain"`,
+		"-globe goals -faults kill":         "-globe excludes",
+		"-globe goals -positions maxmind":   "none, exact or wrong",
+		"-globe weather -weather 1s":        "at least 30s",
+		"-globe joins,steering":             "exclude each other",
+		"-globe jobs":                       "need each other",
+		"-globe jobs -next missing":         "is not a program",
 		"-seed 1":                           "not defined",
 	} {
 		err := run(t.Context(), strings.Fields(line))
@@ -127,7 +135,10 @@ func TestDeck(t *testing.T) {
 func TestArgsRepeatASeed(t *testing.T) {
 	withPrograms(t)
 	sameFault := cmp.Comparer(func(a, b fault) bool { return a.name == b.name })
-	for _, line := range []string{"", "-count 3 -faults kill,stop -clusters 1 -wait 1m -warm-up 2s", "-calm 1h bin/client", "-restarts 300 bin/client"} {
+	for _, line := range []string{
+		"", "-count 3 -faults kill,stop -clusters 1 -wait 1m -warm-up 2s", "-calm 1h bin/client", "-restarts 300 bin/client",
+		"-globe weather,goals -positions wrong -watch 20m -weather 5m", "-globe jobs -short -next bin/rootd bin/client",
+	} {
 		want := mustParse(t, strings.Fields("-seeds 1-10 "+line)...)
 		got := mustParse(t, want.args(7)...)
 		want.seeds = []uint64{7}

@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -31,10 +32,15 @@ type member struct {
 	state    *judge.Member
 	process  *procs.Process
 	admin    *admin.Client // costs far less than a start of rootctl
+	bytes    int           // of the IP packets that it has sent and received; guarded by lab.mu
 }
 
 func (l *lab) addMembers(ctx context.Context) error {
-	for _, plan := range memberPlans {
+	plans := memberPlans
+	if l.onGlobe() {
+		plans = globeMembers(l.seed)
+	}
+	for _, plan := range plans {
 		if !l.has(plan.cluster) {
 			continue
 		}
@@ -51,7 +57,7 @@ func (l *lab) addMembers(ctx context.Context) error {
 		}
 		m.admin = admin.NewClient(filepath.Join(m.dir, "admin.sock"))
 		m.admin.Timeout = 2 * time.Second
-		m.state = &judge.Member{Cluster: plan.cluster}
+		m.state = &judge.Member{Cluster: plan.cluster, Down: true}
 		l.world.Members[m.name] = m.state
 		l.members = append(l.members, m)
 	}
@@ -91,6 +97,23 @@ func (l *lab) member(name string) *member {
 	return nil
 }
 
+// memberAt returns the member that publishes an address, or nil.
+func (l *lab) memberAt(address netip.Addr) *member {
+	for _, m := range l.members {
+		if address == m.endpoint || address == m.site.IPv6() {
+			return m
+		}
+	}
+	return nil
+}
+
+// living returns those of some members that are not down.
+func (l *lab) living(members []*member) []*member {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m.state.Down })
+}
+
 // rootctl runs a command on a member.
 func (l *lab) rootctl(ctx context.Context, m *member, args ...string) ([]byte, error) {
 	return m.machine.Run(ctx, "", filepath.Join(l.bin, "rootctl"), append([]string{"--data-dir", m.dir}, args...)...)
@@ -108,34 +131,52 @@ func (l *lab) operate(ctx context.Context, m *member, args ...string) (out []byt
 // foundClusters makes the clusters as an operator does.
 func (l *lab) foundClusters(ctx context.Context) error {
 	for _, m := range l.members {
-		if err := l.enrol(ctx, m); err != nil {
-			return err
-		}
-		if err := m.configure(); err != nil {
-			return err
-		}
-		if err := l.startMember(m); err != nil {
+		if err := l.addToCluster(ctx, m); err != nil {
 			return err
 		}
 	}
-	if err := retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
+	if err := l.awaitClusters(ctx); err != nil {
 		return err
 	}
-	if l.has(home) {
-		if _, err := l.operate(ctx, l.cluster(home)[0], "upstream", "set", l.planetFile(foreign)); err != nil {
-			return err
-		}
+	if !l.has(home) {
+		return nil
+	}
+	_, err := l.operate(ctx, l.cluster(home)[0], "upstream", "set", l.planetFile(foreign))
+	return err
+}
+
+// addToCluster lets a machine found its cluster or join it, and starts it.
+func (l *lab) addToCluster(ctx context.Context, m *member) error {
+	if err := l.enrol(ctx, m); err != nil {
+		return err
+	}
+	if err := l.configure(m); err != nil {
+		return err
+	}
+	return l.startMember(m)
+}
+
+// awaitClusters waits until the clusters have all their members, and the planet lists them.
+func (l *lab) awaitClusters(ctx context.Context) error {
+	if err := l.awaitWhole(ctx); err != nil {
+		return err
 	}
 	return retry(ctx, 3*time.Minute, l.planetIsComplete)
+}
+
+// flags returns the name and the endpoints, as init, join and restore take them.
+func (m *member) flags() []string {
+	flags := []string{"--name", m.name}
+	for _, endpoint := range m.endpoints() {
+		flags = append(flags, "--endpoint", endpoint.String())
+	}
+	return flags
 }
 
 // enrol makes the data directory of a member.
 func (l *lab) enrol(ctx context.Context, m *member) error {
 	founder := l.cluster(m.cluster)[0]
-	args := []string{"--name", m.name}
-	for _, endpoint := range m.endpoints() {
-		args = append(args, "--endpoint", endpoint.String())
-	}
+	args := m.flags()
 	if m == founder {
 		args = append(args, "--cluster", m.cluster)
 	}
@@ -178,14 +219,21 @@ address = "%v:%d"
 
 [udp]
 workers = 1
+
+[geo]
+overrides = %s
 `
 
-func (m *member) configure() error {
+func (l *lab) configure(m *member) error {
 	endpoints, err := json.Marshal(m.endpoints())
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(m.dir+".toml", fmt.Appendf(nil, memberConfig, m.dir, endpoints, m.site.IPv4(), clusterPort), 0o600)
+	overrides, err := json.Marshal(l.overrides())
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(m.dir+".toml", fmt.Appendf(nil, memberConfig, m.dir, endpoints, m.site.IPv4(), clusterPort, overrides), 0o600)
 }
 
 func (l *lab) startMember(m *member) (err error) {
@@ -193,7 +241,7 @@ func (l *lab) startMember(m *member) (err error) {
 	if l.noPrediction {
 		args = append(args, "-relay-prediction-ports", "off")
 	}
-	m.process, err = m.machine.Start(m.log, filepath.Join(l.bin, "rootd"), args...)
+	m.process, err = m.machine.Start(m.log, l.rootd, args...)
 	l.change(func() { m.state.Down = false })
 	return err
 }

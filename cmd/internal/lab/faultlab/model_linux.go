@@ -3,9 +3,11 @@ package main
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -53,11 +55,15 @@ type model struct {
 // runModel serves until ctx ends. Its goroutines end with the process.
 func runModel(ctx context.Context, home string) error {
 	m := &model{home: home, owners: map[netip.Addr]vl1.Address{}}
-	o, index, err := m.readHome()
+	plan, index, err := findPlan(filepath.Base(home))
+	if err != nil {
+		return err
+	}
+	o, err := m.readHome(index)
 	if err != nil {
 		return fmt.Errorf("read the home directory of the model: %w", err)
 	}
-	if o.Sockets, err = m.listen(devicePlans[index]); err != nil {
+	if o.Sockets, err = m.listen(plan); err != nil {
 		return err
 	}
 	if err := m.openTUN(ctx, deviceIP(index)); err != nil {
@@ -72,48 +78,76 @@ func runModel(ctx context.Context, home string) error {
 		go m.readSocket(client.Socket(socket))
 	}
 	go m.readTUN()
+	api, err := net.Listen("tcp4", fmt.Sprint("127.0.0.1:", clientPort))
+	if err != nil {
+		return err
+	}
+	server := &http.Server{Handler: http.HandlerFunc(m.listRoots), ReadHeaderTimeout: time.Second}
+	go func() { _ = server.Serve(api) }() // the lab notices if nothing answers
 	m.keepTime(ctx)
 	return m.savePlanet()
 }
 
-// readHome returns the options of the client, and the index of its device in devicePlans.
-func (m *model) readHome() (o client.Options, index int, err error) {
+// listRoots answers as the local API of a real client does for /peer, but only with the path that is in use to each root.
+func (m *model) listRoots(w http.ResponseWriter, _ *http.Request) {
+	var peers []clientPeer
+	m.do(func() {
+		for _, root := range m.client.Planet().Roots {
+			peer := clientPeer{Address: root.Identity.Address.String(), Role: "PLANET"}
+			if at, heard := m.client.Route(root.Identity.Address, m.env.Now); at.IsValid() {
+				peer.Paths = []clientPath{{Address: fmt.Sprintf("%v/%d", at.Addr(), at.Port()), LastReceive: heard, Preferred: true}}
+			}
+			peers = append(peers, peer)
+		}
+	})
+	_ = json.NewEncoder(w).Encode(peers) // fails only if the lab has stopped waiting
+}
+
+// findPlan returns the plan of a device, and its index in its layout.
+func findPlan(name string) (plan devicePlan, index int, err error) {
+	for _, layout := range [][]devicePlan{devicePlans, globeDevices} {
+		index = slices.IndexFunc(layout, func(p devicePlan) bool { return p.name == name })
+		if index >= 0 {
+			return layout[index], index, nil
+		}
+	}
+	return plan, 0, fmt.Errorf("the lab has no device %q", name)
+}
+
+// readHome returns the options of the client, which has the identity with an index.
+func (m *model) readHome(index int) (o client.Options, err error) {
 	o = client.Options{Seed: rand.Uint64(), Jitter: modelJitter, Announces: true}
 	if o.Family, err = client.FamilyByName(modelFamily); err != nil {
-		return o, 0, err
+		return o, err
 	}
 	planet, err := os.ReadFile(filepath.Join(m.home, "planet"))
 	if err != nil {
-		return o, 0, err
+		return o, err
 	}
 	if o.Planet, _, err = vl1.DecodeWorld(planet); err != nil {
-		return o, 0, err
+		return o, err
 	}
 	networks, err := os.ReadDir(filepath.Join(m.home, "networks.d"))
 	if err != nil {
-		return o, 0, err
+		return o, err
 	}
 	if len(networks) != 1 {
-		return o, 0, fmt.Errorf("networks.d has %d files, but the model joins one network", len(networks))
+		return o, fmt.Errorf("networks.d has %d files, but the model joins one network", len(networks))
 	}
 	if m.network, err = vl2.ParseNetworkID(strings.TrimSuffix(networks[0].Name(), ".conf")); err != nil {
-		return o, 0, err
+		return o, err
 	}
 	o.Networks = []uint64{uint64(m.network)}
-	ids, err := client.ReadIdentities(strings.NewReader(identities), len(devicePlans))
+	ids, err := client.ReadIdentities(strings.NewReader(identities), max(len(devicePlans), len(globeDevices)))
 	if err != nil {
-		return o, 0, err
+		return o, err
 	}
 	m.owners[dnsAddress] = m.network.Controller()
 	for i, id := range ids {
 		m.owners[deviceIP(i)] = id.Address
 	}
-	index = slices.IndexFunc(devicePlans, func(p devicePlan) bool { return p.name == filepath.Base(m.home) })
-	if index < 0 {
-		return o, 0, fmt.Errorf("the lab has no device %q", filepath.Base(m.home))
-	}
 	o.Identity = ids[index]
-	return o, index, nil
+	return o, nil
 }
 
 // savePlanet keeps the planet for the next start, as a real client does.

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/miekg/dns"
@@ -26,6 +27,42 @@ type probe struct {
 	question []byte
 	judged   bool // an answer was owed in this step
 	barred   bool // an answer was forbidden in this step
+
+	sent       [256]time.Time  // of each ping, by its sequence number
+	roundTrips []time.Duration // of the last pings
+}
+
+// keptRoundTrips are those of ten seconds.
+const keptRoundTrips = int(10 * time.Second / pingEvery)
+
+// echoRequest returns an ICMP packet without data.
+func echoRequest(sequence uint8) []byte {
+	const kind = 8
+	checksum := ^(kind<<8 + uint16(sequence))
+	return []byte{kind, 0, byte(checksum >> 8), byte(checksum), 0, 0, 0, sequence}
+}
+
+// noteAnswer records an answer. The caller holds lab.mu.
+func (p *probe) noteAnswer(b []byte, now time.Time) {
+	p.Answer(now)
+	if p.to == nil {
+		return
+	}
+	const sequenceAt = 7
+	p.roundTrips = append(p.roundTrips, now.Sub(p.sent[b[sequenceAt]]))
+	p.roundTrips = p.roundTrips[max(0, len(p.roundTrips)-keptRoundTrips):]
+}
+
+// medianRoundTrip returns the median of the last pings of a device, if they are answered.
+func (l *lab) medianRoundTrip(d *device) (median time.Duration, found bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, p := range l.probes {
+		if p.from == d && len(p.roundTrips) > 0 && p.Well(time.Now()) {
+			return slices.Sorted(slices.Values(p.roundTrips))[len(p.roundTrips)/2], true
+		}
+	}
+	return 0, false
 }
 
 func (p *probe) String() string {
@@ -53,8 +90,7 @@ func (l *lab) openProbes() error {
 	var probes []*probe
 	for _, d := range l.devices {
 		if to := l.device(d.pings); to != nil {
-			const echoRequest = "\x08\x00\xf7\xff\x00\x00\x00\x00"
-			p := &probe{from: d, to: to, target: &net.IPAddr{IP: to.ip.AsSlice()}, question: []byte(echoRequest)}
+			p := &probe{from: d, to: to, target: &net.IPAddr{IP: to.ip.AsSlice()}}
 			p.Every = pingEvery
 			probes = append(probes, p)
 		}
@@ -97,7 +133,7 @@ func (l *lab) listen(p *probe) {
 		}
 		if from.String() == p.target.String() && p.isAnswer(buffer[:size]) {
 			l.mu.Lock()
-			p.Answer(time.Now())
+			p.noteAnswer(buffer[:size], time.Now())
 			l.mu.Unlock()
 		}
 	}
@@ -105,8 +141,8 @@ func (l *lab) listen(p *probe) {
 
 func (p *probe) isAnswer(b []byte) bool {
 	if p.to != nil {
-		const echoReply = 0
-		return len(b) > 0 && b[0] == echoReply
+		const echoReply, headerSize = 0, 8
+		return len(b) >= headerSize && b[0] == echoReply
 	}
 	var answer dns.Msg
 	if answer.Unpack(b) != nil || len(answer.Answer) != 1 {
@@ -133,6 +169,12 @@ func (l *lab) ask(ctx context.Context) {
 		for _, p := range l.probes {
 			if tick%int(p.Every/pingEvery) != 0 || l.isQuiet(p.from) {
 				continue
+			}
+			if p.to != nil {
+				p.question = echoRequest(uint8(tick))
+				l.mu.Lock()
+				p.sent[uint8(tick)] = time.Now()
+				l.mu.Unlock()
 			}
 			// A socket whose packets wait for ARP fills up, and must not hold up the others.
 			_ = p.conn.SetWriteDeadline(time.Now().Add(20 * time.Millisecond))

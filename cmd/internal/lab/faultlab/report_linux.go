@@ -17,14 +17,16 @@ const resultFile = "result.json"
 
 // result is what one seed found.
 type result struct {
-	Seed    uint64       `json:"seed"`
-	Dir     string       `json:"dir"`
-	Repeat  string       `json:"repeat"` // the command
-	Steps   []judge.Step `json:"steps"`
-	Calm    []calmDevice `json:"calm,omitempty"`
-	NATs    []natPair    `json:"nats,omitempty"`
-	Stalled float64      `json:"stalled_seconds,omitempty"` // in the grid of NATs
-	Error   string       `json:"error,omitempty"`           // why the lab ended early
+	Seed      uint64          `json:"seed"`
+	Dir       string          `json:"dir"`
+	Repeat    string          `json:"repeat"` // the command
+	Steps     []judge.Step    `json:"steps"`
+	Calm      []calmDevice    `json:"calm,omitempty"`
+	NATs      []natPair       `json:"nats,omitempty"`
+	Positions string          `json:"positions,omitempty"` // on the globe
+	Findings  []judge.Finding `json:"findings,omitempty"`
+	Stalled   float64         `json:"stalled_seconds,omitempty"` // in the grid of NATs
+	Error     string          `json:"error,omitempty"`           // why the lab ended early
 }
 
 // failures returns what went wrong, one line each.
@@ -42,6 +44,11 @@ func (r *result) failures() (all []string) {
 	for _, p := range r.NATs {
 		if failure := p.failure(); failure != "" {
 			all = append(all, p.Devices+": "+failure)
+		}
+	}
+	for _, f := range r.Findings {
+		if f.Missed {
+			all = append(all, fmt.Sprintf("%s: %s: %s; the goal is %s", f.Part, f.What, f.Result, f.Goal))
 		}
 	}
 	if r.Error != "" {
@@ -94,6 +101,7 @@ func report(w io.Writer, dirs []string, asJSON bool) error {
 			judge.WriteTable(w, rows)
 		}
 		writeCalm(w, results)
+		writeFindings(w, results)
 		writeVerdict(w, results)
 	}
 	if !passed {

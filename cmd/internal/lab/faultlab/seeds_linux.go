@@ -58,6 +58,9 @@ func runSeeds(ctx context.Context, o options) (err error) {
 
 func (o *options) seedDir(seed uint64) string { return filepath.Join(o.out, fmt.Sprint("seed-", seed)) }
 
+// timerSlack is inherited by all processes of the lab. Otherwise the Go runtime of each wakes thousands of times a second.
+const timerSlack = time.Millisecond
+
 func startSeed(ctx context.Context, o *options, seed uint64) error {
 	if err := os.MkdirAll(o.out, 0o700); err != nil {
 		return err
@@ -80,8 +83,7 @@ func startSeed(ctx context.Context, o *options, seed uint64) error {
 	// The kernel ends the child with the thread that started it.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// All processes of the lab inherit this. Otherwise the Go runtime of each wakes thousands of times a second.
-	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(time.Millisecond), 0, 0, 0); err != nil {
+	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0); err != nil {
 		return fmt.Errorf("set the timer slack: %w", err)
 	}
 	if err := cmd.Start(); err != nil {
@@ -140,6 +142,12 @@ func (l *lab) run(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	if err := l.build(ctx, fail); err != nil {
+		return fmt.Errorf("set-up: %w", err)
+	}
+	if l.onGlobe() {
+		return l.runGlobe(ctx)
+	}
+	if err := l.start(ctx); err != nil {
 		return fmt.Errorf("set-up: %w", err)
 	}
 	if l.nats > 0 {

@@ -5,11 +5,20 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// whole returns an error unless all members are up and vote.
+func (l *lab) awaitWhole(ctx context.Context) error {
+	if err := retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
+		return fmt.Errorf("the clusters are not whole: %w", err)
+	}
+	return nil
+}
+
+// whole returns an error unless all members are up, and as many vote as may.
 func (l *lab) whole(ctx context.Context) error {
 	for _, m := range l.members {
 		list, err := m.admin.Members(ctx)
@@ -19,13 +28,64 @@ func (l *lab) whole(ctx context.Context) error {
 		if list.Leader == "" || len(list.Members) != len(l.cluster(m.cluster)) {
 			return fmt.Errorf("%s has no leader, or lacks a member", m.name)
 		}
+		voters := 0
 		for _, other := range list.Members {
-			if other.Status != admin.StatusUp || other.Role == admin.RoleNonvoter {
-				return fmt.Errorf("%s lists %s as %s, %s", m.name, other.Name, other.Status, other.Role)
+			if other.Status != admin.StatusUp {
+				return fmt.Errorf("%s lists %s as %s", m.name, other.Name, other.Status)
 			}
+			if other.Role != admin.RoleNonvoter {
+				voters++
+			}
+		}
+		if voters < min(len(list.Members), list.MaxVoters) {
+			return fmt.Errorf("%s lists only %d voters", m.name, voters)
 		}
 	}
 	return nil
+}
+
+// isUp returns an error unless the member lists itself as up.
+func (m *member) isUp(ctx context.Context) error {
+	list, err := m.admin.Members(ctx)
+	if err != nil {
+		return fmt.Errorf("%s does not answer: %w", m.name, err)
+	}
+	for _, listed := range list.Members {
+		if listed.Name == m.name && listed.Status == admin.StatusUp {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s is not up", m.name)
+}
+
+// memberList returns the members of a cluster, as the first of them that answers lists them.
+func (l *lab) memberList(ctx context.Context, cluster string) (list *admin.Members, err error) {
+	err = fmt.Errorf("no member of %s runs", cluster)
+	for _, m := range l.living(l.cluster(cluster)) {
+		list, err = m.admin.Members(ctx)
+		if err == nil {
+			break
+		}
+	}
+	return list, err
+}
+
+// metrics returns the values of metrics that have no labels.
+func (m *member) metrics(ctx context.Context, names ...string) ([]int, error) {
+	page, err := m.machine.Get(ctx, "http://127.0.0.1:9994/metrics")
+	if err != nil {
+		return nil, err
+	}
+	values := make([]int, len(names))
+	for i, name := range names {
+		_, rest, _ := strings.Cut(string(page), "\n"+name+" ")
+		var value float64
+		if _, err := fmt.Sscan(rest, &value); err != nil {
+			return nil, fmt.Errorf("read the metric %s: %w", name, err)
+		}
+		values[i] = int(value)
+	}
+	return values, nil
 }
 
 // reports returns the problems in the status of all living members, except those that they had before the first fault.

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"time"
+
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -12,6 +14,25 @@ type traffic struct {
 	root      string // the cluster that relays its pings
 	changes   int    // of root
 	fromRoots int    // packets
+
+	relayedPings int // and answers
+	resets       int
+	lastReset    time.Time
+}
+
+// resetLength is the time in which a member repeats the packets of one reset.
+const resetLength = 3 * time.Second
+
+// noteReset counts the resets in the packets from a member. Their first HELLO reports an address with port 0, and is not encrypted.
+func (t *traffic) noteReset(p vl1.Packet, now time.Time) {
+	var hello vl1.Hello
+	if p.Suite() != vl1.SuitePoly1305 || vl1.DecodeHello(p, nil, &hello) != nil {
+		return
+	}
+	if hello.SentTo.Addr().IsValid() && hello.SentTo.Port() == 0 && now.Sub(t.lastReset) > resetLength {
+		t.resets++
+		t.lastReset = now
+	}
 }
 
 // pingSize is the size of a FRAME with a ping or its answer. Only frames show which root a client has chosen: it answers a HELLO, for
@@ -23,6 +44,7 @@ func (t *traffic) notePing(cluster string) {
 		t.changes++
 	}
 	t.root = cluster
+	t.relayedPings++
 }
 
 // pass applies the faults of the world to a packet.
@@ -32,6 +54,9 @@ func (l *lab) pass(p *internet.Packet) bool {
 	from, to := p.From.Name, p.To.Name
 	l.observe(p)
 	if l.unplugged[from] || l.unplugged[to] || l.world.IsCut(from, to) {
+		return false
+	}
+	if l.onGlobe() && !l.crossGlobe(p) {
 		return false
 	}
 	ipv6 := p.Destination.Addr().Is6()
@@ -52,6 +77,12 @@ func (l *lab) pass(p *internet.Packet) bool {
 }
 
 func (l *lab) observe(p *internet.Packet) {
+	sender, m := l.member(p.From.Name), l.member(p.To.Name)
+	for _, end := range []*member{sender, m} {
+		if end != nil {
+			end.bytes += p.Size
+		}
+	}
 	const destinationAt, shortestPacket = 8, 28
 	if len(p.Payload) < shortestPacket {
 		return
@@ -59,10 +90,11 @@ func (l *lab) observe(p *internet.Packet) {
 	if l.nats > 0 {
 		l.observeNATs(p)
 	}
-	if d := l.device(p.To.Name); d != nil && l.member(p.From.Name) != nil {
+	if d := l.device(p.To.Name); d != nil && sender != nil {
 		d.traffic.fromRoots++
+		d.traffic.noteReset(p.Payload, time.Now())
 	}
-	d, m := l.device(p.From.Name), l.member(p.To.Name)
+	d := l.device(p.From.Name)
 	if d == nil || m == nil {
 		return
 	}

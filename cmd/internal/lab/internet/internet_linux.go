@@ -16,7 +16,7 @@ import (
 
 // Internet carries packets between sites. The zero value has no sites.
 type Internet struct {
-	// Pass reports whether a packet arrives. Run calls it for each packet.
+	// Pass reports whether a packet arrives, and may add to its delay. Run calls it for each packet.
 	Pass func(*Packet) bool
 
 	sites  []*Site
@@ -32,6 +32,8 @@ type Packet struct {
 	Source, Destination netip.AddrPort // the ports are 0 unless it is UDP or TCP
 	UDP                 bool
 	Payload             []byte // of UDP
+	Size                int    // with all headers
+	Delay               time.Duration
 }
 
 type flight struct {
@@ -54,8 +56,8 @@ func (n *Internet) Run(ctx context.Context) error {
 	}
 	buffer := make([]byte, 2048)
 	for ctx.Err() == nil {
-		wait := n.deliver()
-		_, err := unix.Poll(uplinks, int(wait.Milliseconds())+1)
+		wait := unix.NsecToTimespec(n.deliver().Nanoseconds())
+		_, err := unix.Ppoll(uplinks, &wait, nil)
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			return fmt.Errorf("wait for packets: %w", err)
 		}
@@ -98,14 +100,15 @@ func (n *Internet) route(from *Site, data []byte) {
 	}
 	now := time.Now()
 	n.record(now, data)
+	p.Size = len(data)
+	p.Delay = from.Place4.Delay(p.To.Place4)
+	if p.Destination.Addr().Is6() {
+		p.Delay = from.Place6.Delay(p.To.Place6)
+	}
 	if !n.Pass(&p) {
 		return
 	}
-	delay := from.Place4.Delay(p.To.Place4)
-	if p.Destination.Addr().Is6() {
-		delay = from.Place6.Delay(p.To.Place6)
-	}
-	arrival := now.Add(delay)
+	arrival := now.Add(p.Delay)
 	i := sort.Search(len(n.flying), func(i int) bool { return n.flying[i].arrival.After(arrival) })
 	n.flying = slices.Insert(n.flying, i, flight{arrival, p.To, data})
 }
@@ -115,7 +118,7 @@ func (n *Internet) owner(address netip.Addr) *Site {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, s := range n.sites {
-		if slices.Contains(s.ipv4, address) || netip.PrefixFrom(s.IPv6(), 32).Contains(address) {
+		if slices.Contains(s.ipv4, address) || address.Is6() && s.Prefixes()[1].Contains(address) {
 			return s
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -111,6 +114,32 @@ func (m *Machine) Run(ctx context.Context, input, program string, args ...string
 		return nil, fmt.Errorf("%s: %s %s: %w\n%s%s", m.Name, filepath.Base(program), strings.Join(args, " "), err, &stdout, &stderr)
 	}
 	return stdout.Bytes(), nil
+}
+
+// Get fetches a URL from the machine. The host must be an IP address. It waits for two seconds at most.
+func (m *Machine) Get(ctx context.Context, url string) ([]byte, error) {
+	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		err = m.Do(func() (err error) {
+			conn, err = new(net.Dialer).DialContext(ctx, network, address)
+			return err
+		})
+		return conn, err
+	}
+	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}
+	client := http.Client{Timeout: 2 * time.Second, Transport: transport}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: GET %s: %s", m.Name, request.URL.Path, response.Status)
+	}
+	return io.ReadAll(response.Body)
 }
 
 // IP runs commands of ip(8).

@@ -75,6 +75,11 @@ func (s *Site) ipv6(subnet, host byte) netip.Addr {
 	return netip.AddrFrom16([16]byte{0: 0x2a, 3: s.number, 7: subnet, 15: host})
 }
 
+// Prefixes returns the IPv4 prefix and the IPv6 prefix that the site owns.
+func (s *Site) Prefixes() [2]netip.Prefix {
+	return [2]netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{45, s.number}), 16), netip.PrefixFrom(s.ipv6(0, 0), 32)}
+}
+
 // AddIPv4 gives the site one more IPv4 address.
 func (s *Site) AddIPv4(ctx context.Context) (netip.Addr, error) {
 	address := s.nextIPv4()
