@@ -144,6 +144,13 @@ func (s *Frozen) Persist(sink raft.SnapshotSink) error {
 	return sink.Close()
 }
 
+// WriteWithoutPeers writes a snapshot that lacks the peers and their round trips, which are most of a large state.
+func (s *Frozen) WriteWithoutPeers(w io.Writer) error {
+	rest := Frozen{state: s.state}
+	rest.state.Peers, rest.state.sum, rest.state.RTTs = 0, sum{}, RTTs{}
+	return rest.Write(w)
+}
+
 // Write writes the snapshot for [FSM.Restore] and [NewReader]. It runs concurrently with Apply.
 func (s *Frozen) Write(w io.Writer) error {
 	st := &s.state
@@ -167,14 +174,17 @@ func (s *Frozen) Write(w io.Writer) error {
 	st.writeRecords(out)
 	out.write(blockTerms, st.writeTokenTerms)
 	n := 0
-	s.peers.Range(func(r *table.Record) bool {
-		out.b = appendRecord(out.b, r)
-		out.flushAt(blockPeers, blockRecords*recordSize)
-		if n++; n%yieldRecords == 0 {
-			runtime.Gosched()
-		}
-		return out.err == nil
-	})
+	if s.peers != nil {
+		s.peers.Range(func(r *table.Record) bool {
+			out.b = appendRecord(out.b, r)
+			out.flushAt(blockPeers, blockRecords*recordSize)
+			n++
+			if n%yieldRecords == 0 {
+				runtime.Gosched()
+			}
+			return out.err == nil
+		})
+	}
 	if out.err == nil && n != st.Peers {
 		return fmt.Errorf("the peer table has %d peers, expected %d", n, st.Peers)
 	}

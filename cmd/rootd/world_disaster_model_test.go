@@ -74,6 +74,9 @@ func (d *disasters) witnesses(at *container, o *restoreCommand, p *restore.Plan,
 	for _, c := range d.containers {
 		isNamed := slices.ContainsFunc(others, func(m restore.Other) bool { return m.Address == c.address() && m.Alive })
 		isWarnedOf := slices.ContainsFunc(p.Unknown, func(text string) bool { return strings.HasPrefix(text, "member "+c.name) })
+		if isWarnedOf {
+			d.count("members whose changes a plan could not read")
+		}
 		if l := c.running(); l != nil && isNamed && !isWarnedOf {
 			all = append(all, witness{"member " + c.name, l.cluster.View().State(), l.cluster.TokenAuthority().String()})
 		}

@@ -42,6 +42,9 @@ func adviceList() []advice {
 				d.revives--
 				return d.stopAndRun(c, "recover", "--force")
 			}
+			if d.isLostBeside(c) {
+				return d.stopAndRun(c, "recover")
+			}
 			d.rejoin(c)
 			return nil, ""
 		}},
@@ -177,6 +180,17 @@ func compileAdvice() (all []compiledAdvice) {
 		all = append(all, compiledAdvice{regexp.MustCompile(a.pattern), a.follow})
 	}
 	return all
+}
+
+// isLostBeside reports whether the operator can reach no member but those that were superseded, like this one.
+func (d *disasters) isLostBeside(c *container) bool {
+	return !slices.ContainsFunc(d.containers, func(o *container) bool {
+		if o == c || d.unreachable[o] || !o.hasVolume() {
+			return false
+		}
+		dir, err := datadir.Inspect(o.dir)
+		return err != nil || !dir.Superseded
+	})
 }
 
 func (d *disasters) named(name string) *container {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bufio"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -13,13 +14,14 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Before a restore, the machine asks every member how far it has got. The two may belong to different epochs and trust different CAs, so
-// both prove that they have the root's identity: the client sends its proof, and the member answers with its own and the JSON of
-// [Progress]. Nothing is written.
+// both prove that they have the root's identity: the client sends its proof, and the member its own. Then the client asks with one byte, and
+// the member answers with either the JSON of [Progress] or a snapshot without peers. Nothing is written.
 
 // Progress is what a member has of the cluster's state.
 type Progress struct {
@@ -29,6 +31,7 @@ type Progress struct {
 	CA    string `json:"ca"` // the fingerprint of the CA that has signed its certificate
 	// Index is the last entry that a recovery of this member would keep: that of its log, or if it is Damaged, of its own backups.
 	Index      uint64    `json:"index"`
+	Term       uint64    `json:"term,omitempty"`       // of that entry; 0: unknown
 	LastChange time.Time `json:"last_change,omitzero"` // of its audit log; zero if it is Damaged
 	Damaged    bool      `json:"damaged"`              // it has no usable log, so it does not vote
 	Quorum     bool      `json:"quorum"`               // a quorum has just confirmed its state
@@ -78,7 +81,11 @@ func LastChange(s *fsm.State) time.Time {
 const (
 	quorumWithin   = time.Second // how long an answer waits for a quorum
 	progressWithin = 5 * time.Second
+	stateWithin    = 2 * time.Minute
 	maxProgress    = 1 << 20
+
+	askForProgress byte = 'p'
+	askForState    byte = 's'
 
 	progressClient = "rootd progress client"
 	progressServer = "rootd progress server"
@@ -89,20 +96,54 @@ var errNotThisRoot = errors.New("the other side does not have the identity of th
 // AskProgress asks the member at an address. A member of feature level 5 or below fails with [mux.ErrUnknownProto].
 func AskProgress(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, root *vl1.SecretIdentity,
 ) (*Progress, error) {
-	c, err := mux.DialProgress(ctx, dial, address)
+	p := new(Progress)
+	err := askAsRoot(ctx, dial, address, root, askForProgress, func(answer io.Reader) error {
+		return json.NewDecoder(io.LimitReader(answer, maxProgress)).Decode(p)
+	})
 	if err != nil {
 		return nil, err
+	}
+	return p, nil
+}
+
+// AskState returns the state of the member at an address, without its peers. It fails for a member whose log is damaged.
+func AskState(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, root *vl1.SecretIdentity,
+) (state *fsm.State, err error) {
+	ctx, cancel := context.WithTimeout(ctx, stateWithin)
+	defer cancel()
+	err = askAsRoot(ctx, dial, address, root, askForState, func(answer io.Reader) error {
+		r, err := fsm.NewReader(bufio.NewReader(answer))
+		if err != nil {
+			return err
+		}
+		if err := r.Peers(func(*table.Record) error { return nil }); err != nil {
+			return err
+		}
+		state = r.State()
+		return nil
+	})
+	return state, err
+}
+
+func askAsRoot(ctx context.Context, dial func(context.Context, string) (net.Conn, error), address string, root *vl1.SecretIdentity,
+	question byte, read func(answer io.Reader) error,
+) error {
+	c, err := mux.DialProgress(ctx, dial, address)
+	if err != nil {
+		return err
 	}
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()
 	if err := sendProof(c, root, progressClient); err != nil {
-		return nil, err
+		return err
 	}
 	if err := checkProof(c, root, progressServer); err != nil {
-		return nil, err
+		return err
 	}
-	p := new(Progress)
-	return p, json.NewDecoder(io.LimitReader(c, maxProgress)).Decode(p)
+	if _, err := c.Write([]byte{question}); err != nil {
+		return err
+	}
+	return read(c)
 }
 
 // proofOfRoot is valid for one side of one connection.
@@ -138,18 +179,48 @@ func checkProof(c *mux.Conn, root *vl1.SecretIdentity, role string) error {
 
 // answerProgress serves one connection of a member whose log is open.
 func (c *Cluster) answerProgress(ctx context.Context, conn net.Conn) {
-	c.sendProgress(conn, func() *Progress {
-		if c.repair.Load().Unfinished() {
-			return c.progressWithoutLog()
+	if c.repair.Load().Unfinished() {
+		c.answerAsDamaged(ctx, conn)
+		return
+	}
+	c.answerRoot(conn, func(question byte) error {
+		if question == askForState {
+			return c.sendState(conn)
 		}
-		ctx, cancel := context.WithTimeout(ctx, quorumWithin)
-		defer cancel()
-		p := c.ownProgress()
-		p.Quorum = c.Sync(ctx) == nil
-		s := c.self.view.State()
-		p.Index, p.LastChange, p.Roster = max(s.Index, c.Replica.Stats().LastIndex), LastChange(s), RosterOf(s)
-		return p
+		return json.NewEncoder(conn).Encode(c.progressOfLog(ctx))
 	})
+}
+
+func (c *Cluster) answerAsDamaged(_ context.Context, conn net.Conn) {
+	c.answerRoot(conn, func(question byte) error {
+		if question == askForState {
+			return nil
+		}
+		p := c.ownProgress()
+		p.Damaged, p.Index, p.Roster = true, c.o.BackedUp, RosterOfContacts(c.o.Dir.Meta.Contacts)
+		return json.NewEncoder(conn).Encode(p)
+	})
+}
+
+func (c *Cluster) progressOfLog(ctx context.Context) *Progress {
+	ctx, cancel := context.WithTimeout(ctx, quorumWithin)
+	defer cancel()
+	p := c.ownProgress()
+	p.Quorum = c.Sync(ctx) == nil
+	s := c.self.view.State()
+	p.Index, p.Term = max(s.Index, c.Replica.Stats().LastIndex), c.Replica.ServerStats().LastTerm
+	p.LastChange, p.Roster = LastChange(s), RosterOf(s)
+	return p
+}
+
+func (c *Cluster) sendState(conn net.Conn) error {
+	frozen, err := c.FSM.Freeze()
+	if err != nil {
+		return err
+	}
+	defer frozen.Release()
+	_ = conn.SetDeadline(time.Now().Add(stateWithin))
+	return frozen.WriteWithoutPeers(conn)
 }
 
 // answerWithoutLog answers for a member that waits for the others, until stop is called.
@@ -157,9 +228,7 @@ func (c *Cluster) answerWithoutLog(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var answering sync.WaitGroup
 	if c.Network != nil {
-		answering.Go(func() {
-			c.Network.Mux.ServeProgress(ctx, func(_ context.Context, conn net.Conn) { c.sendProgress(conn, c.progressWithoutLog) })
-		})
+		answering.Go(func() { c.Network.Mux.ServeProgress(ctx, c.answerAsDamaged) })
 	}
 	return func() {
 		cancel()
@@ -172,17 +241,19 @@ func (c *Cluster) ownProgress() *Progress {
 	return &Progress{ID: uint16(c.self.id), Name: c.self.name, Epoch: self.Epoch.String(), CA: self.CA.String()}
 }
 
-func (c *Cluster) progressWithoutLog() *Progress {
-	p := c.ownProgress()
-	p.Damaged, p.Index, p.Roster = true, c.o.BackedUp, RosterOfContacts(c.o.Dir.Meta.Contacts)
-	return p
-}
-
-func (c *Cluster) sendProgress(conn net.Conn, progress func() *Progress) {
+// answerRoot answers one question of a client that has the root's identity, and closes the connection.
+func (c *Cluster) answerRoot(conn net.Conn, answer func(question byte) error) {
 	client, root := conn.(*mux.Conn), c.o.Dir.Identity
 	defer client.Close()
 	_ = client.SetDeadline(time.Now().Add(progressWithin))
-	if checkProof(client, root, progressClient) == nil && sendProof(client, root, progressServer) == nil {
-		_ = json.NewEncoder(client).Encode(progress()) // the client reports a broken connection
+	if checkProof(client, root, progressClient) != nil || sendProof(client, root, progressServer) != nil {
+		return
+	}
+	var question [1]byte
+	if _, err := io.ReadFull(client, question[:]); err != nil {
+		return
+	}
+	if question[0] == askForProgress || question[0] == askForState {
+		_ = answer(question[0]) // the client reports a broken connection
 	}
 }

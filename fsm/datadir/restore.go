@@ -131,7 +131,8 @@ const SupersededHint = "the cluster was restored: move this data directory away,
 
 // SupersededAdvice is [SupersededHint], and what an operator can do with the state of that member.
 const SupersededAdvice = SupersededHint + ". The directory keeps its state, so first see whether it has changes that the cluster lacks: " +
-	"rootctl changes lists them, rootctl backup save FILE saves them, and rootctl recover makes this member the cluster again"
+	"rootctl changes lists them, and rootctl backup save FILE saves them. " +
+	"If the restored cluster is lost, rootctl recover makes this member the cluster again"
 
 // dirRaftNew is where a recovery makes the new log.
 const dirRaftNew = "raft.new"

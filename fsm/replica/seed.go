@@ -18,6 +18,7 @@ type Survey struct {
 	Committed uint64       // index of the last entry that is known to be committed
 	First     uint64       // of the first entry of the log; 0: it is empty
 	Last      uint64       // of the last entry; those after Committed may be committed or not
+	LastTerm  uint64       // of the last entry; 0: unknown
 	Term      uint64       // the highest term that this member has seen
 	Servers   []fsm.Server // of the last configuration
 }
@@ -48,7 +49,12 @@ func Examine(o Options) (*Survey, error) {
 	if err := re.run(s.Committed+1, last, true); err != nil {
 		return nil, err
 	}
-	if s.Term, err = st.disk.GetUint64(termKey); err != nil {
+	var lastEntry raft.Log
+	if last == s.Last && st.log.GetLog(last, &lastEntry) == nil {
+		s.LastTerm = lastEntry.Term
+	}
+	s.Term, err = st.disk.GetUint64(termKey)
+	if err != nil {
 		return nil, fmt.Errorf("read term from %s: %w", st.path, err)
 	}
 	s.Servers = o.FSM.View().State().Voters.Servers

@@ -26,7 +26,7 @@ type State struct {
 	Release func()
 }
 
-// Options configure an [Agent]. Secrets, Seal, Authority, Spare and Name are optional.
+// Options configure an [Agent]. Secrets, Seal, Authority, Spare, Essential and Name are optional.
 type Options struct {
 	Store   Store
 	Cluster string // ID, 32 hexadecimal digits
@@ -41,6 +41,8 @@ type Options struct {
 	Authority func() *pki.Authority
 	// Spare returns the names of archives that stay besides those of Keep, unless the store is full. It gets them the latest first.
 	Spare func(context.Context, []Backup) ([]string, error)
+	// Essential is like Spare, for the archives that stay even if the store is full, because the newest one cannot be restored without them.
+	Essential func(context.Context, []Backup) ([]string, error)
 	// Name replaces the function [Name]. [Backups] must recognize its results.
 	Name func(*snapshot.Meta) string
 	// Note records a verified archive in the log.
@@ -363,7 +365,7 @@ func (a *Agent) makeRoom(ctx context.Context) bool {
 			return false
 		}
 		if a.check(ctx, b.Name, nil) == nil {
-			_ = a.prune(ctx, b.Name, nil) // the next attempt to write reports the full store
+			_ = a.prune(ctx, b.Name, a.o.Essential) // the next attempt to write reports the full store
 			break
 		}
 	}

@@ -263,6 +263,28 @@ func TestFullStore(t *testing.T) {
 	})
 }
 
+func TestFullStoreKeepsEssentialArchives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		src, store := newSource(t, 50), &memStore{files: map[string][]byte{}}
+		run(t, src.options(store))
+		time.Sleep(3*time.Hour + time.Minute)
+		src.lead(false)
+		before := names(t, store)
+		oldest := before[0]
+		store.set(func(m *memStore) { m.room = 3*len(m.files[oldest]) + 100 })
+
+		o := newSource(t, 50).options(store)
+		o.Keep.Last = 1
+		o.Essential = func(context.Context, []agent.Backup) ([]string, error) { return []string{oldest}, nil }
+		o.Spare = o.Essential
+		next := run(t, o)
+		time.Sleep(time.Hour + time.Minute)
+		if after := names(t, store); next.Status().Backups == 0 || !slices.Contains(after, oldest) {
+			t.Errorf("files %q, before %q, %+v", after, before, next.Status())
+		}
+	})
+}
+
 // If old archives cannot be removed, the new backup still counts. It is not repeated before the next one is due.
 func TestRemovalRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

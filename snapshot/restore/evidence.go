@@ -36,7 +36,10 @@ type Evidence struct {
 	Source  Copy    // the backup that the operator has named, or the member's own log
 	Copies  []Copy  // all other states, and the places that could not be read; for [IntoRunningCluster], that of the cluster
 	Members []Other // all that any source names, except the member that is recovered
-	Self    Self    // for [OnStoppedMember]
+	// States are those of the members that answer, one for each epoch. They show what a restore loses, but cannot be restored: they lack
+	// the peers, and the members go on.
+	States []Copy
+	Self   Self // for [OnStoppedMember]
 }
 
 // Self is the member that is recovered.
@@ -58,6 +61,8 @@ type Copy struct {
 	// Parent is the history that this one has left, and LeftAt the moment at which it did. Both may be zero.
 	Parent string
 	LeftAt time.Time
+	// Undone are the times of the changes that restores have undone. The audit log keeps their records.
+	Undone []Period
 	// Ended is set if a later history has replaced this one, or an operator has given it up. Then only its members count.
 	Ended bool
 	// Spent is set if a member has run with the settings of this unattended restore, which shows that they were left behind.
@@ -67,6 +72,8 @@ type Copy struct {
 
 	// Index is the last log entry that the state reflects.
 	Index uint64
+	// Term is that of this entry if the copy is a log, whose last entries may never have been committed. Otherwise it is 0.
+	Term uint64
 	// CA is the fingerprint of the CA that signed when the log had reached CAIndex, or "" if that is unknown.
 	CA      string
 	CAIndex uint64

@@ -26,6 +26,8 @@ import (
 type Sources interface {
 	// Gather adds the other copies to the evidence, and completes its source. The secrets are those of the source.
 	Gather(ctx context.Context, e *Evidence, secrets snapshot.Secrets) error
+	// AddState adds the state of a member that answers to the evidence.
+	AddState(e *Evidence, where string, state *fsm.State)
 	// Keep gives the state that a plan takes the records and the planet that must not go back.
 	Keep(state *fsm.FSM, p *Plan) error
 }
@@ -79,7 +81,37 @@ func (g *gathering) plan(ctx context.Context) (*Plan, error) {
 	}
 	g.rosters = append(g.rosters, roster{Roster: unnamed})
 	g.askMembers(ctx)
-	return Decide(e), ctx.Err()
+	plan := Decide(e)
+	if plan.Refusal == nil && g.readStates(ctx, plan.Taken) { // a state can be large, and changes no refusal
+		plan = Decide(e)
+	}
+	return plan, ctx.Err()
+}
+
+// readStates reads the state of one member of each epoch that the restore ends, and reports whether it got any. The plan names the
+// members that are ahead of all states that were read.
+func (g *gathering) readStates(ctx context.Context, taken *Copy) bool {
+	e := &g.evidence
+	if g.Sources == nil {
+		return false
+	}
+	members := slices.DeleteFunc(slices.Clone(e.Members), func(m Other) bool {
+		return m.Progress == nil || m.Progress.Damaged || m.Epoch != taken.epoch().String() && !m.answersAfter(taken.epoch())
+	})
+	slices.SortStableFunc(members, func(a, b Other) int {
+		return cmp.Or(b.Progress.LastChange.Compare(a.Progress.LastChange), cmp.Compare(b.Progress.Index, a.Progress.Index))
+	})
+	read := map[string]bool{} // by epoch
+	for _, m := range members {
+		if read[m.Epoch] {
+			continue
+		}
+		if state, err := cluster.AskState(ctx, g.Dial, m.Address, g.secrets.Identity); err == nil {
+			read[m.Epoch] = true
+			g.Sources.AddState(e, "member "+m.Name, state)
+		}
+	}
+	return len(e.States) > 0
 }
 
 func (g *gathering) states() []Copy {

@@ -52,13 +52,6 @@ type Later struct {
 	Continues bool
 }
 
-// Change is a record of the audit log.
-type Change struct {
-	At   time.Time `json:"at"`
-	By   string    `json:"by"`
-	What string    `json:"what"`
-}
-
 // maxLost is the number of lost changes that a plan lists.
 const maxLost = 1000
 
@@ -77,10 +70,10 @@ var (
 // Decide returns the plan for a restore. It depends on nothing but the evidence, and changes nothing.
 func Decide(e *Evidence) *Plan {
 	p := &Plan{Taken: e.choose()}
-	p.Takes, p.TakesOther, p.Later = p.Taken.reach(), p.Taken != &e.Source, e.laterThan(p.Taken)
+	p.Takes, p.TakesOther, p.Later = p.Taken.reach(), p.Taken != &e.Source, e.laterThan(p.Taken, slices.Concat(e.Copies, e.States))
 	for _, later := range p.Later {
 		p.Newer = append(p.Newer, later.reach())
-		p.Lost = append(p.Lost, changesBeyond(later.State, p.Taken.State)...)
+		p.Lost = append(p.Lost, later.changesMissingIn(p.Taken)...)
 	}
 	slices.SortFunc(p.Lost, func(a, b Change) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.What, b.What), cmp.Compare(a.By, b.By))
@@ -99,7 +92,7 @@ func (c *Copy) reach() Reach {
 
 // choose returns the source, or the copy that has all its changes and more if the operator has asked for the latest state.
 func (e *Evidence) choose() *Copy {
-	later := e.laterThan(&e.Source)
+	later := e.laterThan(&e.Source, e.Copies)
 	if e.Moment || e.File || len(later) != 1 || !later[0].Continues || later[0].Content == nil {
 		return &e.Source
 	}
@@ -109,13 +102,13 @@ func (e *Evidence) choose() *Copy {
 	return later[0].Copy
 }
 
-// laterThan returns the copies with changes that a state lacks, except those that another of them continues.
-func (e *Evidence) laterThan(base *Copy) (all []Later) {
+// laterThan returns those of some copies that have changes which a state lacks, except those that another of them continues.
+func (e *Evidence) laterThan(base *Copy, copies []Copy) (all []Later) {
 	if e.Way == IntoRunningCluster { // the cluster's state counts, whichever history the backup is from
 		return []Later{{Copy: &e.Copies[0], Continues: true}}
 	}
-	for i := range e.Copies {
-		c := &e.Copies[i]
+	for i := range copies {
+		c := &copies[i]
 		if !c.mayFollow(base) || !c.hasChangesBeyond(base) {
 			continue
 		}
@@ -134,42 +127,6 @@ func (c *Copy) mayFollow(base *Copy) bool {
 	return c.State != nil && !c.Ended && c.epoch().Compare(base.epoch()) >= 0
 }
 
-// hasChangesBeyond reports whether a copy has changes that another one lacks. Indexes compare only within one history, so between
-// histories the audit logs decide.
-func (c *Copy) hasChangesBeyond(other *Copy) bool {
-	sameHistory := c.History == other.History && c.epoch() == other.epoch()
-	if sameHistory && c.Index > other.Index && c.State.Mark() != other.State.Mark() {
-		return true
-	}
-	// A restore to a past moment keeps the audit records of the changes that it undoes.
-	undone := other.Parent != "" && other.Parent == c.History && cluster.LastChange(c.State).After(other.LeftAt)
-	return undone || len(changesBeyond(c.State, other.State)) > 0
-}
-
-// changesBeyond returns the records in the audit log of a state that another one lacks, and cannot have dropped for their age.
-func changesBeyond(s, other *fsm.State) (all []Change) {
-	known, keptFrom := auditKeys(other), other.Time-other.Settings.KeepChanges.Milliseconds()
-	for r := range s.AuditRecords() {
-		if r.Time >= keptFrom && !known[keyOf(&r)] {
-			all = append(all, Change{At: time.UnixMilli(r.Time).UTC(), By: r.By, What: r.What})
-		}
-	}
-	return all
-}
-
-// keyOf identifies an audit record. The text of one with an ID may have been corrected.
-func keyOf(r *fsm.AuditRecord) string {
-	return cmp.Or(r.ID, fmt.Sprint(r.Time, " ", r.By, " ", r.What))
-}
-
-func auditKeys(s *fsm.State) map[string]bool {
-	keys := map[string]bool{}
-	for r := range s.AuditRecords() {
-		keys[keyOf(&r)] = true
-	}
-	return keys
-}
-
 // unknown names what may have changes that no copy shows.
 func (e *Evidence) unknown(taken *Copy) (all []string) {
 	for i := range e.Copies {
@@ -178,12 +135,21 @@ func (e *Evidence) unknown(taken *Copy) (all []string) {
 		}
 	}
 	for _, m := range e.Members {
-		if e.isAhead(m, taken) {
-			all = append(all, fmt.Sprintf("member %s has got further, to index %d of epoch %s", m.Name, m.Progress.Index, m.Epoch))
+		if e.isAhead(m, taken) && !e.hasStateOf(m) {
+			const text = "member %s has got further, to index %d of epoch %s, and its last changes could not be read"
+			all = append(all, fmt.Sprintf(text, m.Name, m.Progress.Index, m.Epoch))
 		}
 	}
 	if e.Self.Superseded && !slices.ContainsFunc(e.Members, func(m Other) bool { return m.answersAfter(e.Self.Epoch) }) {
 		all = append(all, "the cluster that has replaced this member does not answer: if it runs at another address, stop it there")
 	}
 	return all
+}
+
+// hasStateOf reports whether a state that was read has all changes of a member. The member must have reported its progress.
+func (e *Evidence) hasStateOf(m Other) bool {
+	return slices.ContainsFunc(e.States, func(c Copy) bool {
+		confirmed := m.Progress.Quorum && !m.Progress.LastChange.After(cluster.LastChange(c.State))
+		return c.epoch().String() == m.Epoch && (confirmed || c.Index >= m.Progress.Index)
+	})
 }

@@ -151,6 +151,10 @@ func (e *Evidence) isAhead(m Other, taken *Copy) bool {
 		return m.answersAfter(epoch)
 	case taken.epoch() != epoch:
 		return true
+	case e.isOutdated(p.Term, epoch):
+		return false
+	case taken.Term != 0 && p.Term > taken.Term:
+		return true
 	case p.Index <= taken.Index:
 		return false
 	}
@@ -158,15 +162,25 @@ func (e *Evidence) isAhead(m Other, taken *Copy) bool {
 	return e.Way == OnStoppedMember || p.Damaged || p.LastChange.After(cluster.LastChange(taken.State))
 }
 
-// refuseMemberAhead names the member that has got furthest. Members are ordered by their index, so the named one never points back.
+// isOutdated reports whether another log of an epoch ends in a later term than this one. By the rules of Raft, that log has all committed
+// entries of a log that ends in this term, even if it is shorter.
+func (e *Evidence) isOutdated(term uint64, epoch pki.Epoch) bool {
+	endsLater := func(m Other) bool { return m.Progress != nil && m.Epoch == epoch.String() && m.Progress.Term > term }
+	return term != 0 && (e.Source.Term > term || slices.ContainsFunc(e.Members, endsLater))
+}
+
+// refuseMemberAhead names the member that has got furthest. Logs that are outdated do not count, and the other members are ordered by
+// their index, so the named one never points back.
 func (e *Evidence) refuseMemberAhead(taken *Copy) error {
 	ahead := slices.DeleteFunc(slices.Clone(e.Members), func(m Other) bool { return !e.isAhead(m, taken) })
 	if len(ahead) > 0 {
 		best := slices.MaxFunc(ahead, func(a, b Other) int { return cmp.Compare(a.Progress.Index, b.Progress.Index) })
-		return &datadir.Error{
-			Path: best.Name, Err: ErrNewer, Fix: recoverThere(best.Name) + "; --force goes on here, and loses its later changes",
-			Why: fmt.Sprintf("has got further: it has reached index %d, and %s only index %d", best.Progress.Index, taken.Where, taken.Index),
+		why := fmt.Sprintf("has got further: it has reached index %d, and %s only index %d", best.Progress.Index, taken.Where, taken.Index)
+		if best.Progress.Index <= taken.Index {
+			why = fmt.Sprintf("has got further: it has entries of a later leader than %s, whose last entries were never committed", taken.Where)
 		}
+		hint := recoverThere(best.Name) + "; --force goes on here, and loses its later changes"
+		return &datadir.Error{Path: best.Name, Err: ErrNewer, Why: why, Fix: hint}
 	}
 	cannotCompare := slices.IndexFunc(e.Members, func(m Other) bool { return m.Alive && m.Progress == nil })
 	if !e.Self.Damaged || cannotCompare < 0 {
@@ -181,10 +195,11 @@ func (e *Evidence) refuseMemberAhead(taken *Copy) error {
 
 // refuseLaterCopy refuses to lose changes if the operator has asked for the latest state.
 func (e *Evidence) refuseLaterCopy(p *Plan) error {
-	if len(p.Later) == 0 || e.Moment || e.File {
+	copies := e.laterThan(p.Taken, e.Copies)
+	if len(copies) == 0 || e.Moment || e.File {
 		return nil
 	}
-	later := p.Later[0]
+	later := copies[0]
 	hint := "to take that state, run on an empty machine: rootctl restore " + later.Arguments + " --recovery-key FILE; "
 	if e.Way == OnStoppedMember {
 		hint += "--force goes on here, and loses these changes"

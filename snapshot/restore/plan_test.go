@@ -119,6 +119,18 @@ func TestDecide(t *testing.T) {
 	undoneThere.do(base.setDevice(0x3001, network.DeviceChange{Forget: true}))
 	wentBack := func(c *restore.Copy) { c.Parent, c.LeftAt = old.History, time.UnixMilli(old.State.Time) }
 
+	takenBack := added.fork()
+	takenBack.do(base.setDevice(0x3001, network.DeviceChange{Forget: true}))
+	undid := func(then, now *cluster) func(*restore.Copy) {
+		period, _ := restore.UndoneBy(then.View().State(), now.View().State())
+		return func(c *restore.Copy) { c.Undone = []restore.Period{period} }
+	}
+	inMemory := func(c *cluster) restore.Copy {
+		return c.copyAt("member b", func(c *restore.Copy) { c.Content = nil })
+	}
+	endsInTerm := func(term uint64) func(*restore.Copy) { return func(c *restore.Copy) { c.Term = term } }
+	inTerm := func(term uint64) func(*restore.Other) { return func(m *restore.Other) { m.Progress.Term = term } }
+
 	otherCA := func(c *restore.Copy) { c.CA, c.CAIndex = pki.Fingerprint{2}.String(), c.CAIndex+1 }
 	withKey := func(c *restore.Copy) { c.Content.Secrets.Authority = base.dir.Authority }
 	holds := func(all ...restore.Credential) func(*restore.Copy) {
@@ -308,7 +320,38 @@ func TestDecide(t *testing.T) {
 		},
 		"force names what it overrides": {
 			Evidence: restore.Evidence{Way: stopped, Intent: force, Source: old, Members: members{member("b", 1<<20, quorum)}},
-			want:     outcome{Takes: "old", Unknown: words{"member b has got further, to index 1048576 of epoch 0"}},
+			want:     outcome{Takes: "old", Unknown: words{"member b has got further, to index 1048576 of epoch 0, and its last changes could not be read"}},
+		},
+		"force keeps what only a running member has ended": {
+			Evidence: restore.Evidence{
+				Way: stopped, Intent: force, Source: old, Members: members{member("b", store.Index, quorum)}, States: copies{inMemory(ended)},
+			},
+			want: outcome{Takes: "old", Lost: lost, StaysEnded: staysOut},
+		},
+		"the latest backup is taken although a member is further": {
+			Evidence: restore.Evidence{Way: empty, Intent: force, Source: old, Copies: copies{store}, States: copies{inMemory(ended.fork().authorize(7))}},
+			want:     outcome{Takes: "store", Lost: words{"authorize 0000000007"}},
+		},
+		"a later epoch has brought back what this one has undone": {
+			Evidence: restore.Evidence{
+				Way: stopped, Intent: force, Source: takenBack.copyAt("own", undid(base, added)), Copies: copies{inNextEpoch(added.fork()).copyAt("store")},
+			},
+			want: outcome{Takes: "own", Lost: words{"authorize 0000003001"}},
+		},
+		"both have undone it": {
+			Evidence: restore.Evidence{
+				Way: stopped, Source: takenBack.copyAt("own", undid(base, added)),
+				Copies: copies{inNextEpoch(takenBack.fork()).copyAt("store", undid(base, added))},
+			},
+			want: outcome{Takes: "own"},
+		},
+		"a longer log of an earlier term is behind": {
+			Evidence: restore.Evidence{Way: stopped, Source: ended.copyAt("own", endsInTerm(3)), Members: members{member("b", old.Index, inTerm(4)), silent("c"), silent("d")}},
+			refusal:  restore.ErrNewer, says: "stop rootd on b",
+		},
+		"and the shorter one goes on": {
+			Evidence: restore.Evidence{Way: stopped, Source: base.copyAt("own", endsInTerm(4)), Members: members{member("a", store.Index, inTerm(3)), silent("c"), silent("d")}},
+			want:     outcome{Takes: "own"},
 		},
 		"a voter of the running cluster is down": {
 			Evidence: restore.Evidence{Way: running, Intent: moment, Source: old, Copies: copies{old}, Members: members{member("a", 0), silent("b")}},

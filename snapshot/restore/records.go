@@ -60,16 +60,20 @@ func recordsEdit(now, next *record.Set) *record.Edit {
 	return e
 }
 
-// recordsPlan returns the edit for the records in a state, and what differs. Both are nil if nothing does.
+// recordsPlan returns the edit for the records in a state, and what differs. Each is nil if it would be empty.
 func (u *upload) recordsPlan(now, archived *fsm.State, scope Scope) (*record.Edit, *admin.RecordsDiff) {
 	if u.planRecords == nil {
 		return nil, nil
 	}
 	next, differences := (*u.planRecords)(now, archived, scope)
 	if differences.Len() == 0 {
-		return nil, nil
+		differences = nil
 	}
-	return recordsEdit(now.Records, next), differences
+	edit := recordsEdit(now.Records, next)
+	if len(edit.Changes) == 0 {
+		edit = nil
+	}
+	return edit, differences
 }
 
 // withRecords restores the records together with the step that ends a restore. Members of feature level 4 know no such step: there the

@@ -205,8 +205,9 @@ func (o MemberOptions) gathering(d *datadir.Dir, w *work) *gathering {
 	g.evidence.Way = OnStoppedMember
 	g.evidence.Self = Self{Epoch: self.Epoch, Damaged: w.damage != nil, Superseded: d.Superseded}
 	g.evidence.Source = Copy{
-		Where: cmp.Or(o.Archive, "the log of "+d.Meta.Name), State: st, Index: w.survey.Last, Content: &Content{FSM: w.fsm, Secrets: g.secrets},
-		CA: d.Authority.Fingerprint().String(), CAIndex: math.MaxUint64, // a rotation needs all members, so no copy has a later CA
+		Where: cmp.Or(o.Archive, "the log of "+d.Meta.Name), State: st, Index: w.survey.Last, Term: w.survey.LastTerm,
+		Content: &Content{FSM: w.fsm, Secrets: g.secrets},
+		CA:      d.Authority.Fingerprint().String(), CAIndex: math.MaxUint64, // a rotation needs all members, so no copy has a later CA
 	}
 	g.rosters = []roster{{self.Epoch, cluster.RosterOfContacts(d.Meta.Contacts)}, {Roster: cluster.RosterOfContacts(d.Meta.Former)}}
 	if len(d.Meta.Contacts) == 0 {

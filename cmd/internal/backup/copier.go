@@ -101,7 +101,8 @@ func newCopier(o copyOptions) *copier {
 	}
 	c.sorter = newSorter(c.Archives)
 	c.own = &ownArchives{c.Archives, o.line, c.sorter}
-	o.agent.Store, o.agent.Leads, o.agent.Spare = c.own, c.writes, c.spare
+	o.agent.Store, o.agent.Leads = c.own, c.writes
+	o.agent.Spare, o.agent.Essential = c.spare, c.essential
 	o.agent.Name = func(m *snapshot.Meta) string { return c.line.archiveName(m, c.sealsStore()) }
 	c.archiver = agent.New(o.agent)
 	return c

@@ -210,3 +210,9 @@ func (c *copier) spare(ctx context.Context, archives []agent.Backup) (names []st
 	afterGaps = afterGaps[max(0, len(afterGaps)-maxSpared):]
 	return slices.Concat(names, []string{base.Name}, laterBases(archives, base, c.policy().History), afterGaps), nil
 }
+
+// essential returns the newest archive with the key of the present CA. It does not rely on a check, which may not have run yet.
+func (c *copier) essential(ctx context.Context, archives []agent.Backup) ([]string, error) {
+	name, err := newestWithCA(ctx, c.Archives, archives, c.authority())
+	return []string{name}, err
+}

@@ -59,7 +59,7 @@ func PlanRestore(now, then *fsm.State, scope restore.Scope) (*record.Set, *admin
 			plan.Openings = append(plan.Openings, fmt.Sprintf("%s: %s", plan.nameOf(r), who))
 		}
 	}
-	return now.Records.With(changes...), plan.result(maxListed)
+	return noteUndone(now.Records.With(changes...), now, then, scope), plan.result(maxListed)
 }
 
 // RestoreInto prepares the state of a past moment for a new cluster. It gives it what must not go back, from the latest state of the

@@ -164,21 +164,36 @@ func (r *Restore) add(e *restore.Evidence, latest *backup.Copy, where, arguments
 	if latest.Err != nil && !c.Ended {
 		c.Problem = latest.Err.Error()
 	}
-	if m, source := latest.Moment, e.Source.State; m != nil {
+	if m := latest.Moment; m != nil {
 		// Anybody who can write to a store can add a backup without a signature.
-		if backup.IsTrial(m.State()) || m.Origin == backup.Unsigned && source.Feature() >= fsm.RecordsLevel {
+		if backup.IsTrial(m.State()) || m.Origin == backup.Unsigned && e.Source.State.Feature() >= fsm.RecordsLevel {
 			return
 		}
 		c.State, c.Index, c.CA, c.CAIndex = m.State(), m.State().Index, m.Meta.Secrets.Authority, m.Meta.Index
 		c.Content = &restore.Content{FSM: m.FSM, Meta: m.Meta, Secrets: m.Secrets}
-		r.describe(&c)
-		_, differences := records.PlanRestore(c.State, source, restore.Scope{Networks: source.Networks, Cluster: true, Replaces: true})
-		c.Openings = differences.Openings
-		if end := m.End(); end.Index > r.ends[c.History].Index {
-			r.ends[c.History] = end
-		}
+		r.compare(&c, e.Source.State, m.End().Index)
 	}
 	e.Copies = append(e.Copies, c)
+}
+
+// AddState implements [restore.Sources].
+func (r *Restore) AddState(e *restore.Evidence, where string, state *fsm.State) {
+	if backup.IsTrial(state) {
+		return
+	}
+	c := restore.Copy{Where: where, State: state, Index: state.Index}
+	r.compare(&c, e.Source.State, state.Index)
+	e.States = append(e.States, c)
+}
+
+// compare describes a copy other than the source, and notes that its history reaches at least to an index.
+func (r *Restore) compare(c *restore.Copy, source *fsm.State, end uint64) {
+	r.describe(c)
+	_, differences := records.PlanRestore(c.State, source, restore.Scope{Networks: source.Networks, Cluster: true, Replaces: true})
+	c.Openings = differences.Openings
+	if end > r.ends[c.History].Index {
+		r.ends[c.History] = records.Abandoned{History: c.History, Index: end}
+	}
 }
 
 // describe fills in what the records of a copy show.
@@ -186,6 +201,7 @@ func (r *Restore) describe(c *restore.Copy) {
 	c.History, c.Credentials = backup.HistoryOf(c.State), records.Credentials(c.State)
 	left := records.BackupHistory.Read(records.In(c.State))
 	c.Parent, c.LeftAt = left.Parent, left.LeftAt
+	c.Undone = records.UndoneChanges.Read(records.In(c.State)).Periods
 	for used := range records.RestoreSettings.All(records.In(c.State)) {
 		c.Spent = c.Spent || used.Digest == r.Settings
 	}
