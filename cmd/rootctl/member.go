@@ -356,8 +356,9 @@ func newLeaderPrefer(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "prefer MEMBER... | --none",
 		Short: "Set the preferred leaders, best first",
-		Long: "prefer sets the members that should lead, for example those with short round trips to the others. The leadership moves to the first of them that is a voter and " +
-			"has been healthy for ten minutes. Other members lead only while none of these can. The list replaces the former one; --none clears it.",
+		Long: "By default, the member with the shortest round trips to a quorum leads. prefer overrides that. " +
+			"The leadership moves to the first of the named members that has been healthy for ten minutes. " +
+			"Other members lead only while none of these can. The list replaces the former one; --none clears it.",
 		Example: "  rootctl leader prefer fra1 ams1\n  rootctl leader prefer --none",
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {

@@ -27,6 +27,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sync/errgroup"
@@ -350,6 +351,7 @@ func (c *Cluster) makeParts() {
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,
 		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
+		reachability: &reachability{self: s, reported: map[table.MemberID]time.Time{}},
 	}
 	c.supervisor = replica.NewSupervisor(replica.SupervisorOptions{View: s.view, Log: c.Replica, Logger: s.logger, Self: c.health.latest})
 	c.health.supervisor, c.Witnesses.health = c.supervisor, c.health
@@ -475,6 +477,7 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 	run(c.supervisor.Run)
 	run(c.health.run)
 	run(c.health.probeOthers)
+	run(c.health.reachability.run)
 	run(c.detector.run)
 	run(c.Roots.run)
 	run(c.Roots.exchangePlanets)

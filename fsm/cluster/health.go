@@ -28,14 +28,15 @@ const (
 // health sends the leader this member's load, and the results of its probes of the other members' public endpoints.
 type health struct {
 	self
-	root        vl1.Identity // the identity that all members serve
-	incarnation *Incarnation
-	locator     *Locator
-	link        *link.Link
-	prober      *prober
-	supervisor  *replica.Supervisor // takes the reports while this member leads
-	usage       func() Usage
-	traffic     func() (sessions int, received uint64)
+	root         vl1.Identity // the identity that all members serve
+	incarnation  *Incarnation
+	locator      *Locator
+	link         *link.Link
+	prober       *prober
+	supervisor   *replica.Supervisor // takes the reports while this member leads
+	reachability *reachability
+	usage        func() Usage
+	traffic      func() (sessions int, received uint64)
 
 	mu     sync.Mutex // guards the following
 	report fsm.HealthReport
@@ -47,9 +48,11 @@ type health struct {
 }
 
 func (h *health) handleCalls() {
+	h.reachability.handleCalls()
 	callHealth.Handle(h.calls, func(_ context.Context, from pki.Peer, r fsm.HealthReport) (None, error) {
 		r.Member = table.MemberID(from.ID) // a member reports only about itself
 		h.supervisor.Report(r)
+		h.reachability.noteReport(r.Member)
 		return None{}, nil
 	})
 }

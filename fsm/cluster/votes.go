@@ -271,14 +271,14 @@ func (v *Votes) TransferLeadership(ctx context.Context, to string) (*admin.Membe
 	return v.members.get(fsm.ServerMember(now))
 }
 
-// HandOver hands the leadership to a voter that is up before this member stops. That avoids an election.
+// HandOver hands the leadership to the best placed voter that is up before this member stops. That avoids an election.
 func (v *Votes) HandOver(ctx context.Context) {
 	if !v.log.IsLeader() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverWithin)
 	defer cancel()
-	to, err := v.log.replica.TransferLeadership(ctx, "", OthersUp(v.view.State(), v.id)...)
+	to, err := v.log.replica.TransferLeadership(ctx, "")
 	if err != nil {
 		v.logger.Warn("leadership not handed over", "error", err)
 		return

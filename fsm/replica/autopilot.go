@@ -27,7 +27,6 @@ type serverStatus struct {
 	id      string
 	voter   bool
 	healthy bool
-	since   time.Time // of the last change of healthy
 }
 
 const (
@@ -40,6 +39,7 @@ const (
 type pilot struct {
 	opts       MembershipOptions
 	membership *Membership
+	placer     placer
 	auto       atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
 	node       *raft.Raft                          // the node that autopilot controls; belongs to the goroutine of Membership.Run
 }
@@ -74,6 +74,7 @@ func (p *pilot) stop() {
 		<-auto.Stop()
 	}
 	p.node = nil
+	p.placer.forget()
 }
 
 // status returns the state of all servers, ascending by ID; nil at a member that does not lead.
@@ -83,27 +84,24 @@ func (p *pilot) status() (out []serverStatus) {
 		return nil
 	}
 	for id, s := range auto.GetState().Servers {
-		out = append(out, serverStatus{string(id), s.HasVotingRights(), s.Health.Healthy, s.Health.StableSince})
+		out = append(out, serverStatus{string(id), s.HasVotingRights(), s.Health.Healthy})
 	}
 	slices.SortFunc(out, func(a, b serverStatus) int { return compareIDs(a.id, b.id) })
 	return out
 }
 
-// better returns the voter that should lead instead of self, if there is one. It must have been healthy for a while. unfit reports that self
-// should not lead at all: then any healthy voter is better.
-func (p *pilot) better(self string) (to string, unfit bool) {
-	mine := p.opts.desired(self)
-	unfit = !mine.leads()
-	var best desired
+// successor returns the best healthy voter that may lead instead of self, or "".
+func (p *pilot) successor(self string) string {
+	var fit []string
 	for _, s := range p.status() {
-		w := p.opts.desired(s.id)
-		switch {
-		case s.id == self, !s.voter, !s.healthy, !w.leads(), !unfit && w.priority <= mine.priority, !unfit && time.Since(s.since) < preferAfter:
-		case to == "", w.priority > best.priority:
-			to, best = s.id, w
+		if s.id != self && s.voter && s.healthy && p.opts.desired(s.id).leads() {
+			fit = append(fit, s.id)
 		}
 	}
-	return to, unfit
+	if len(fit) == 0 {
+		return ""
+	}
+	return slices.MinFunc(fit, p.opts.Replica.compareAsLeaders())
 }
 
 func (p *pilot) AutopilotConfig() *autopilot.Config {
@@ -172,13 +170,16 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 			standbys = append(standbys, x)
 		}
 	}
-	p.sort(standbys)
-	p.sort(voters)
+	best := p.bestPlacement(slices.Concat(voters, standbys))
+	p.sort(standbys, best)
+	p.sort(voters, best)
 
 	var c autopilot.RaftChanges
 	room := max(0, limit-len(voters)+replaced)
 	for i, x := range standbys {
-		if i < room || p.desired(x).vote == fsm.VoteAlways && p.replaceable(voters, i-room, now) {
+		mustVote := p.desired(x).vote == fsm.VoteAlways && p.replaceable(voters, i-room, now)
+		isBetterPlaced := p.placer.wants(string(x.Server.ID)) && len(voters)+len(c.Promotions) <= limit // one exchange at a time
+		if i < room || mustVote || isBetterPlaced {
 			c.Promotions = append(c.Promotions, x.Server.ID)
 		}
 	}
@@ -200,7 +201,8 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 	slices.SortStableFunc(voters, func(a, b *autopilot.ServerState) int { return cmp.Compare(rank(a), rank(b)) })
 	healthy := slices.ContainsFunc(voters, func(x *autopilot.ServerState) bool { return !p.unwanted(x) && x.Health.Healthy })
 	for _, x := range voters {
-		if x.State != autopilot.RaftLeader && (excess > 0 || p.unwanted(x) && healthy) {
+		isSurplus := excess > 0 && !p.placer.wants(string(x.Server.ID)) // otherwise the leader is, and hands over
+		if x.State != autopilot.RaftLeader && (isSurplus || p.unwanted(x) && healthy) {
 			c.Demotions = append(c.Demotions, x.Server.ID)
 			excess--
 		}
@@ -210,6 +212,25 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 		return cmp.Compare(bit(s.Servers[a].Health.Healthy), bit(s.Servers[b].Health.Healthy))
 	})
 	return c
+}
+
+// bestPlacement returns the goal of the placer, or else the best placement of the healthy servers. It is zero if that is not known.
+func (p *pilot) bestPlacement(servers []*autopilot.ServerState) placement {
+	if goal := p.placer.goal.Load(); goal != nil {
+		return *goal
+	}
+	state := p.opts.View.State()
+	t := topology{trips: roundTripsOf(state), maxVoters: state.Settings.Voters}
+	for _, x := range servers {
+		if x.Health.Healthy && !p.unwanted(x) {
+			t.candidates = append(t.candidates, p.desired(x).candidate(string(x.Server.ID)))
+		}
+	}
+	slices.SortFunc(t.candidates, func(a, b candidate) int { return cmp.Compare(a.id, b.id) })
+	if len(t.candidates) <= t.maxVoters || !t.isMeasured() {
+		return placement{}
+	}
+	return t.best()
 }
 
 // replaceable reports whether more than n voters can make room for servers that must vote.
@@ -234,12 +255,15 @@ func (p *pilot) desired(x *autopilot.ServerState) desired {
 	return p.opts.desired(string(x.Server.ID))
 }
 
-// sort sorts by preference: servers that must vote, then by priority, then by ID.
-func (p *pilot) sort(servers []*autopilot.ServerState) {
+// sort sorts by preference: servers that must vote, then by priority, then those of the best placement, then by ID.
+func (p *pilot) sort(servers []*autopilot.ServerState, best placement) {
+	isPlaced := func(x *autopilot.ServerState) int {
+		return bit(slices.Contains(best.voters, fsm.ServerMember(string(x.Server.ID))))
+	}
 	slices.SortFunc(servers, func(a, b *autopilot.ServerState) int {
 		v, w := p.desired(a), p.desired(b)
 		return cmp.Or(cmp.Compare(bit(w.vote == fsm.VoteAlways), bit(v.vote == fsm.VoteAlways)), cmp.Compare(w.priority, v.priority),
-			compareIDs(string(a.Server.ID), string(b.Server.ID)))
+			cmp.Compare(isPlaced(b), isPlaced(a)), compareIDs(string(a.Server.ID), string(b.Server.ID)))
 	})
 }
 

@@ -238,6 +238,7 @@ func TestTransferLeadershipTwice(t *testing.T) {
 func TestPreferredLeader(t *testing.T) {
 	inSim(t, func(t *testing.T, s *sim) {
 		s.grow(3)
+		time.Sleep(4 * time.Minute) // right after a join, the leader hands over sooner
 		s.priority(3, 9)
 		s.priority(2, 5)
 		began := time.Now()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ var (
 )
 
 // TransferLeadership hands the leadership to the server with the ID to. If to is empty or does not take over, it tries the other voters,
-// beginning with those in prefer. It returns the new leader. Each attempt takes at most two election timeouts.
+// beginning with those in prefer, and then the best placed. It returns the new leader. Each attempt takes at most two election timeouts.
 //
 // Raft refuses entries during an attempt. So servers that do not answer are skipped.
 //
@@ -53,7 +54,8 @@ func (r *Replica) TransferLeadership(ctx context.Context, to string, prefer ...s
 	return "", fmt.Errorf("%w: %w", ErrNoTransfer, errors.Join(tried...))
 }
 
-// successors returns the other voters: to, then those of prefer, then the rest. Slow ones come last, unless to names them.
+// successors returns the other voters: to, then those of prefer, then the rest, the best placed first. Slow ones come last, unless to
+// names them.
 func (r *Replica) successors(to string, prefer []string) ([]raft.Server, error) {
 	if !r.IsLeader() {
 		return nil, ErrNotLeader
@@ -76,7 +78,8 @@ func (r *Replica) successors(to string, prefer []string) ([]raft.Server, error) 
 		}
 		return len(order)
 	}
-	slices.SortStableFunc(servers, func(a, b raft.Server) int { return rank(a) - rank(b) })
+	asLeaders := r.compareAsLeaders()
+	slices.SortStableFunc(servers, func(a, b raft.Server) int { return cmp.Or(rank(a)-rank(b), asLeaders(string(a.ID), string(b.ID))) })
 	switch {
 	case len(servers) == 0:
 		return nil, errors.New("there is no other voter")

@@ -24,8 +24,7 @@ const (
 	reconcileInterval = 5 * time.Second  // between decisions about votes
 	stableAfter       = 10 * time.Second // how long a server must have been healthy before it votes
 	lostAfter         = 2 * time.Minute  // how long a voter must have been unhealthy before a standby takes over
-	preferAfter       = 10 * time.Minute // how long a member of greater priority must have been healthy before the leader hands over to it
-	retryUnfit        = 10 * time.Second // between the attempts to hand over, if this member should not lead
+	retryHandOver     = 10 * time.Second // between the attempts to hand over
 )
 
 // MembershipOptions are what a Membership needs.
@@ -39,7 +38,7 @@ type MembershipOptions struct {
 
 // Membership makes Raft's configuration follow the members in the log, at the leader: it adds servers, updates their addresses and removes
 // them. So a crash between an entry and the configuration change does no harm. Autopilot decides which servers vote (autopilot.go),
-// and each change of a vote is checked (voters.go).
+// by the round trips between them (placer.go), and each change of a vote is checked (voters.go).
 //
 // Run belongs to one goroutine. Any goroutine may call the other methods.
 type Membership struct {
@@ -49,8 +48,9 @@ type Membership struct {
 	changing chan struct{} // a lock: see [Membership.changeVote]
 
 	// The following belong to the goroutine of Run.
-	leads time.Time // since when this member leads; zero: it does not lead
-	asked time.Time // when it last tried to hand over to a better member
+	asked   time.Time // when it last tried to hand over to a better member
+	started int       // the number of members that have ever run; 0: this member does not lead
+	grown   time.Time // when that number last grew
 }
 
 // NewMembership returns a Membership.
@@ -65,13 +65,11 @@ func (m *Membership) Run(ctx context.Context) error {
 	defer m.pilot.stop()
 	for wait.Tick(ctx, checkInterval) {
 		if !m.opts.Replica.IsLeader() {
-			m.leads = time.Time{}
+			m.asked, m.started, m.grown = time.Time{}, 0, time.Time{}
 			m.pilot.stop()
 			continue
 		}
-		if m.leads.IsZero() {
-			m.leads, m.asked = time.Now(), time.Time{}
-		}
+		m.noteMembers(m.opts.View.State())
 		if err := m.follow(ctx); err != nil && ctx.Err() == nil {
 			m.log.Warn("Raft configuration out of sync; retrying", "error", err)
 		}
@@ -126,19 +124,19 @@ func (m *Membership) remove(ctx context.Context, id string) error {
 	return nil
 }
 
-// prefer hands the leadership to a better member: after a long quiet time, or at once if this member should not lead at all.
+// prefer hands the leadership to a better member: when the placement says so, or at once if this member should not lead at all.
 func (m *Membership) prefer(ctx context.Context) {
-	after := preferAfter
-	better, unfit := m.pilot.better(m.opts.Replica.opts.ID)
-	if unfit {
-		after = retryUnfit
+	better := m.place()
+	if self := m.opts.Replica.opts.ID; !m.opts.desired(self).leads() {
+		better = m.pilot.successor(self)
 	}
-	if better == "" || time.Since(m.asked) < after || !unfit && time.Since(m.leads) < after {
+	if better == "" || time.Since(m.asked) < retryHandOver {
 		return
 	}
 	m.asked = time.Now()
 	if to, err := m.opts.Replica.TransferLeadership(ctx, better); err != nil {
 		m.log.Warn("leadership not handed to the preferred member", "error", err)
+		m.pilot.placer.forget() // Raft refuses entries during each attempt, so the next one waits as long as the first
 	} else {
 		m.log.Info("leadership handed to a preferred member", "member_id", to)
 	}
@@ -176,8 +174,10 @@ type desired struct {
 
 func (d desired) leads() bool { return d.vote != fsm.VoteStandby && !d.drains }
 
-func (o *MembershipOptions) desired(server string) desired {
-	state, id := o.View.State(), fsm.ServerMember(server)
+func (o *MembershipOptions) desired(server string) desired { return desiredIn(o.View.State(), server) }
+
+func desiredIn(state *fsm.State, server string) desired {
+	id := fsm.ServerMember(server)
 	if state.IsRemoved(id) { // autopilot may still see it as a healthy server
 		return desired{vote: fsm.VoteStandby}
 	}

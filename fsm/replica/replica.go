@@ -114,6 +114,7 @@ type Replica struct {
 	run       atomic.Pointer[run]
 	running   atomic.Bool            // between begin and end of Run
 	now       atomic.Pointer[Timing] // the timing that is wanted now
+	retimedMS atomic.Int64           // when Raft last restarted for another timing, in ms since 1970
 	pacer     pacer                  // belongs to the goroutine of Run
 	count     counters
 	check     fsm.Checker

@@ -120,6 +120,7 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 		go func() { _, _ = r.TransferLeadership(ctx, "") }() // after an error, retime tries again
 		return false
 	}
+	r.retimedMS.Store(time.Now().UnixMilli())
 	r.log.Info("restarting Raft with new timeouts", "heartbeat", want.Heartbeat, "lease", want.Lease)
 	return true
 }

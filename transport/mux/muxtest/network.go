@@ -28,7 +28,8 @@ type Network struct {
 	conns     map[*memConn]struct{}
 	delay     func(from, to netip.Addr) time.Duration
 	cuts      map[link]time.Time // start of each cut
-	port      uint16             // last automatically chosen port
+	blocked   map[netip.Addr]bool
+	port      uint16 // last automatically chosen port
 }
 
 type link struct{ from, to netip.Addr }
@@ -40,6 +41,7 @@ func NewNetwork() *Network {
 		conns:     map[*memConn]struct{}{},
 		delay:     func(_, _ netip.Addr) time.Duration { return 0 },
 		cuts:      map[link]time.Time{},
+		blocked:   map[netip.Addr]bool{},
 	}
 }
 
@@ -107,6 +109,15 @@ func (n *Network) Reset(host netip.Addr) {
 			l.end()
 		}
 	}
+}
+
+// Block simulates a firewall that drops what arrives at the listeners of a host. The connections that the host opens still work.
+func (n *Network) Block(host netip.Addr) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.blocked[host] = true
+	isListening := func(at netip.AddrPort) bool { return at.Addr() == host && n.listeners[at] != nil }
+	n.fail(syscall.ETIMEDOUT, func(c *memConn) bool { return isListening(c.local) || isListening(c.remote) })
 }
 
 // fail breaks connections at both ends. The network is locked.
@@ -180,7 +191,7 @@ func (n *Network) connect(from netip.Addr, to netip.AddrPort) (*memConn, error) 
 	defer n.mu.Unlock()
 	_, out := n.cuts[link{from, to.Addr()}]
 	_, back := n.cuts[link{to.Addr(), from}]
-	if out || back {
+	if out || back || n.blocked[to.Addr()] {
 		return nil, nil
 	}
 	l := n.listeners[to]

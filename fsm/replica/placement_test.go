@@ -1,0 +1,134 @@
+package replica
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm/table"
+)
+
+// tripsBetween are round trips in ms, each pair once. Members in one city are 1 ms apart.
+var tripsBetween = map[string]int{
+	"ams-par": 10, "ams-nyc": 77, "ams-sfo": 140, "ams-sao": 200, "ams-sin": 165, "ams-jnb": 170,
+	"par-nyc": 73, "par-sfo": 140, "par-sao": 195, "par-sin": 160, "par-jnb": 175,
+	"nyc-sfo": 70, "nyc-sao": 115, "nyc-sin": 235, "nyc-jnb": 230,
+	"sfo-sao": 180, "sfo-sin": 175, "sfo-jnb": 300,
+	"sao-sin": 340, "sao-jnb": 340,
+	"sin-jnb": 320,
+}
+
+// topologyOf returns members in cities, with IDs from 1. A city without round trips stands for a member that is not measured yet.
+func topologyOf(cities string, maxVoters int) topology {
+	t := topology{trips: roundTrips{}, maxVoters: maxVoters}
+	all := strings.Fields(cities)
+	for i, a := range all {
+		t.candidates = append(t.candidates, candidate{id: table.MemberID(i + 1), mayLead: true})
+		for j, b := range all[:i] {
+			ms := max(tripsBetween[a+"-"+b], tripsBetween[b+"-"+a], bit(a == b))
+			t.trips[[2]table.MemberID{table.MemberID(i + 1), table.MemberID(j + 1)}] = time.Duration(ms) * time.Millisecond
+		}
+	}
+	return t
+}
+
+func led(leader table.MemberID, voters ...table.MemberID) placement { return placement{leader, voters} }
+
+func TestChoosePlacement(t *testing.T) {
+	const alice = "ams jnb nyc sao sfo sin"
+	for _, c := range []struct {
+		name, cities  string
+		voters        int
+		wish          func(members []candidate)
+		present, want placement
+	}{
+		{name: "the leader is at the edge", cities: alice, voters: 5, present: led(2, 1, 2, 3, 4, 5), want: led(3, 1, 2, 3, 4, 5)},
+		{name: "it is in the middle", cities: alice, voters: 5, present: led(3, 1, 2, 3, 4, 5), want: led(3, 1, 2, 3, 4, 5)},
+		{name: "the best leader does not vote", cities: alice, voters: 5, present: led(1, 1, 2, 4, 5, 6), want: led(3, 1, 2, 3, 4, 5)},
+		{name: "three voters far apart", cities: alice, voters: 3, present: led(2, 2, 4, 6), want: led(3, 1, 3, 5)},
+		{name: "a small gain", cities: "ams nyc sfo", voters: 3, present: led(1, 1, 2, 3), want: led(1, 1, 2, 3)},
+		{name: "one site", cities: "ams ams ams ams", voters: 3, present: led(2, 1, 2, 3), want: led(2, 1, 2, 3)},
+		{name: "a region has the quorum", cities: "ams par ams nyc sfo", voters: 3, present: led(1, 1, 2, 3), want: led(4, 2, 4, 5)},
+		{name: "two regions cannot survive", cities: "ams ams ams sin", voters: 3, present: led(1, 1, 2, 3), want: led(1, 1, 2, 3)},
+		{name: "so they are fast", cities: "ams ams ams sin sin", voters: 3, present: led(4, 1, 2, 4), want: led(1, 1, 2, 4)},
+		{name: "a standby is not measured", cities: "ams jnb sin new", voters: 3, present: led(2, 1, 2, 3), want: led(2, 1, 2, 3)},
+		{name: "a voter is not measured", cities: "ams nyc sfo jnb new", voters: 5, present: led(4, 1, 2, 3, 4, 5), want: led(4, 1, 2, 3, 4, 5)},
+		{
+			name: "the operator prefers the edge", cities: alice, voters: 5, wish: func(m []candidate) { m[1].priority = 100 },
+			present: led(3, 1, 2, 3, 4, 5), want: led(2, 1, 2, 3, 4, 5),
+		},
+		{
+			name: "the operator prefers a standby", cities: alice, voters: 3, wish: func(m []candidate) { m[1].priority = 100 },
+			present: led(3, 1, 3, 5), want: led(2, 1, 2, 3),
+		},
+		{
+			name: "a preference needs no measurements", cities: "ams new new", voters: 3, wish: func(m []candidate) { m[2].priority = 1 },
+			present: led(1, 1, 2, 3), want: led(3, 1, 2, 3),
+		},
+		{
+			name: "a member must vote", cities: alice, voters: 3, wish: func(m []candidate) { m[1].mustVote = true },
+			present: led(2, 2, 4, 6), want: led(3, 2, 3, 5),
+		},
+		{
+			name: "the best one is drained", cities: alice, voters: 5, wish: func(m []candidate) { m[2].mayLead = false },
+			present: led(2, 1, 2, 3, 4, 5), want: led(1, 1, 2, 3, 4, 5),
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			members := topologyOf(c.cities, c.voters)
+			if c.wish != nil {
+				c.wish(members.candidates)
+			}
+			got := members.choose(c.present)
+			if !got.equal(c.want) {
+				t.Errorf("got %v, want %v", got, c.want)
+			}
+			if again := members.choose(got); !again.equal(got) {
+				t.Errorf("%v changes again, to %v", got, again)
+			}
+		})
+	}
+}
+
+func TestPlacerWaitsForTheSamePlacement(t *testing.T) {
+	present, a, b := led(1, 1, 2, 3), led(2, 1, 2, 3), led(3, 1, 2, 3)
+	var p placer
+	now := time.Unix(1_700_000_000, 0)
+	for i, c := range []struct {
+		pass    time.Duration
+		chosen  placement
+		changes bool
+	}{
+		{0, a, false},
+		{placeAfter - time.Second, a, false},
+		{time.Second, b, false},
+		{placeAfter - time.Second, present, false},
+		{time.Second, b, false},
+		{placeAfter, b, true},
+	} {
+		now = now.Add(c.pass)
+		p.observe(present, c.chosen, placeAfter, now)
+		if goal := p.goal.Load(); (goal != nil) != c.changes || goal != nil && !goal.equal(c.chosen) {
+			t.Errorf("step %d: the goal is %v", i, goal)
+		}
+	}
+}
+
+func TestLeaderHandsOverLast(t *testing.T) {
+	goal := led(4, 2, 3, 4)
+	for _, c := range []struct {
+		present placement
+		want    string
+	}{
+		{led(1, 1, 2, 5), ""},
+		{led(1, 1, 2, 4, 5), ""},
+		{led(1, 1, 2, 4), ""},
+		{led(1, 1, 2, 3, 4), "4"},
+		{led(2, 1, 2, 3, 4), ""},
+		{led(2, 2, 3, 4), "4"},
+	} {
+		if got := successorFor(goal, c.present); got != c.want {
+			t.Errorf("from %v: hands over to %q, want %q", c.present, got, c.want)
+		}
+	}
+}
