@@ -329,16 +329,15 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upg
 	}
 }
 
-// predictionHint names the default of relay.prediction_ports.
-const predictionHint = "If UDP 9950-9981 is open, too, fewer devices are relayed: see rootctl help relays."
+const portsHint = "If there is a firewall, open the ports that rootctl help ports lists."
 
 // printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
 func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, recoveryKey string) {
 	flags, settings := from.listen()
 	switch {
 	case running:
-		e.printf("\nIt serves, as the service %s. A firewall must let UDP through to its endpoints.\n", e.instance.Unit())
-		e.printf("%s\n", predictionHint)
+		e.printf("\nIt serves, as the service %s.\n", e.instance.Unit())
+		e.printf("%s\n", portsHint)
 		e.printf("\nNext:\n  1. a network:      rootctl network create home\n")
 	case settings != "":
 		e.printf("\nNext:\n  1. start it:       %s%s\n", e.startCommand(), flags)

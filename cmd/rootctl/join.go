@@ -8,8 +8,6 @@ import (
 	"io"
 	"net/netip"
 	"slices"
-	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,8 +58,8 @@ func newJoin(e *env) *cobra.Command {
 			"and votes. The members tell it its public address if it is behind a NAT.\n\n" +
 			"With a token for a second cluster, the machine becomes the first member of that cluster instead.\n\n" +
 			"You can interrupt join at any point and run it again with the same token: it continues, and never creates a second member.\n\n" +
-			"Other members send a HELLO to the endpoints of this machine before they admit it, so no other program may use those UDP ports. " +
-			"--force joins even if the endpoints do not answer.\n\n" +
+			"Before the members admit this machine, they test its endpoints and its cluster port, and it tests their cluster ports. " +
+			"So no other program may use those ports. --force joins without these tests.\n\n" +
 			"To hide the token from other users of this machine, pass - and give it on standard input, or set " + tokenVariable + ".",
 		Example: "  rootctl join rootd-join-1.AQAA...\n  rootctl join rootd-join-1.AQAA... --endpoint 203.0.113.7:9993 --endpoint [2001:db8::7]:9993\n" +
 			"  rootctl join - --dry-run < token\n" +
@@ -91,7 +89,7 @@ func newJoin(e *env) *cobra.Command {
 	o.second.flag(f)
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
-	f.BoolVar(&o.force, "force", false, "join without testing the endpoints")
+	f.BoolVar(&o.force, "force", false, "join without testing the endpoints and the cluster ports")
 	f.BoolVar(&o.returns, "return", false, "take the place of the member that had this endpoint, if it is down: for a lost data directory")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the member's name)")
@@ -189,12 +187,14 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	line := e.newStatusLine()
 	defer line.done()
 	r.Note = line.set
+	var outgoing []join.PortTest
 	if !o.force {
-		stop, err := answerProbes(ctx, &r)
+		stop, err := e.answerProbes(ctx, &r)
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
+		outgoing = reachMembers(ctx, r, kept, plan)
 	}
 	if o.dryRun || !o.yes && e.terminal() {
 		plan := r
@@ -213,6 +213,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 		if err != nil {
 			return nil, err
 		}
+		addPortTests(res.Plan, outgoing)
 		if err := e.showPlan(o, &r, res.Plan); err != nil || o.dryRun {
 			return nil, err
 		}
@@ -220,6 +221,9 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 			return nil, err
 		}
 		o.planShown = true
+	}
+	if refusal := addPortTests(new(join.Plan), outgoing).Blocker(false); refusal != nil {
+		return nil, refusal
 	}
 	d, err := e.joinAndStore(ctx, r, o, line)
 	if err != nil {
@@ -252,6 +256,9 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, 
 		}
 		return nil, err
 	}
+	if !o.planShown {
+		e.noteClosedUDP(res.Plan)
+	}
 	var d *datadir.Dir
 	if root != nil {
 		d, err = e.foundCluster(j, root, cmp.Or(o.cluster, string(e.instance)), &r, res)
@@ -281,26 +288,6 @@ func (e *env) finishJoin(j *datadir.Joining, r *join.Options, res *join.Result) 
 		}
 	}
 	return j.Finish(joined)
-}
-
-// answerProbes opens the endpoints while members probe them. The function it returns closes them again: rootd needs them.
-func answerProbes(ctx context.Context, r *join.Options) (func(), error) {
-	responder, err := join.NewResponder()
-	if err != nil {
-		return nil, err
-	}
-	if err := responder.Listen(r.Endpoints); err != nil {
-		hint := "check the endpoint; --force skips this test"
-		if errors.Is(err, syscall.EADDRINUSE) {
-			hint = "stop the program that uses the port (another rootd, zerotier-one); --force skips this test"
-		}
-		return nil, &userError{err: err, hint: hint}
-	}
-	r.Probe = responder.Identity()
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() { _ = responder.Run(ctx) })
-	return func() { cancel(); wg.Wait() }, nil
 }
 
 type joinResult struct {
@@ -339,7 +326,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		)
 	}
 	if table {
-		e.printf("\n%s\n", predictionHint)
+		e.printf("\n%s\n", portsHint)
 	}
 	running := e.rootdAnswers(ctx)
 	if o.start.on {
@@ -434,16 +421,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 	for m, row := range rows(e, p.Members, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS") {
 		row(m.Name, m.ID.String(), orDash(m.Status), orDash(m.Version), orDash(m.Address), orDash(joinAddrs(m.Endpoints)))
 	}
-	if len(p.Probes) > 0 {
-		e.printf("\nReachability of this machine:\n")
-		for probe, row := range rows(e, p.Probes, "ENDPOINT", "FROM", "ANSWER") {
-			answer := fmt.Sprintf("yes, %.1f ms", probe.RTTMillis)
-			if !probe.OK {
-				answer = "NO: " + probe.Why
-			}
-			row(probe.Endpoint.String(), probe.Member, answer)
-		}
-	}
+	e.printReachability(p)
 	if delta != nil {
 		how := "sign and publish it afterwards: rootctl planet prepare"
 		if p.AutoPublish {

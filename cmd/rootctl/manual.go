@@ -35,7 +35,6 @@ var mergedPages = map[string]string{
 	"fleet-by-hand": "second-cluster",
 	"handoff":       "steering",
 	"link":          "transport",
-	"ports":         "security",
 	"versions":      "upgrades",
 	"web-server":    "portal",
 }

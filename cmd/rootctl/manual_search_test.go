@@ -16,7 +16,7 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 		"reverse proxy":     "portal",
 		"exit node":         "gateways",
 		"ACL":               "policy",
-		"firewall":          "security",
+		"firewall":          "ports",
 	} {
 		code, out, errs := call(t, append([]string{"help"}, strings.Fields(words)...)...)
 		if code != exitOK || !strings.Contains(out, "\n"+want+" ") {

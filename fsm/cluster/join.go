@@ -12,12 +12,10 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/replica"
-	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // JoinHandler lets machines become members: it issues the tokens, and decides about machines that come with one. The leader decides; other
@@ -41,15 +39,9 @@ var (
 )
 
 const (
-	callCheck Call[join.Request, *join.Plan]    = "check/1" // for the leader
-	callAdmit Call[join.Request, []byte]        = "admit/1" // for the leader; the answer is a join.Offer
-	callProbe Call[probeQuestion, []join.Probe] = "probe/1"
+	callCheck Call[join.Request, *join.Plan] = "check/1" // for the leader
+	callAdmit Call[join.Request, []byte]     = "admit/1" // for the leader; the answer is a join.Offer
 )
-
-type probeQuestion struct {
-	Who       vl1.Identity     `json:"who"`
-	Endpoints []netip.AddrPort `json:"endpoints"`
-}
 
 func (j *JoinHandler) handleCalls() {
 	callCheck.Handle(j.calls, func(ctx context.Context, _ pki.Peer, r join.Request) (*join.Plan, error) {
@@ -63,12 +55,7 @@ func (j *JoinHandler) handleCalls() {
 		}
 		return offer.Encode()
 	})
-	callProbe.Handle(j.calls, func(ctx context.Context, _ pki.Peer, q probeQuestion) ([]join.Probe, error) {
-		if len(q.Endpoints) > vl1.MaxEndpoints {
-			return nil, errors.New("too many endpoints")
-		}
-		return j.prober.probe(ctx, q.Who, q.Endpoints), nil
-	})
+	j.handleProbes()
 }
 
 func (j *JoinHandler) Check(ctx context.Context, r *join.Request, note func(string)) (*join.Plan, error) {
@@ -173,17 +160,9 @@ func (j *JoinHandler) checkIn(ctx context.Context, s *fsm.State, r *join.Request
 		return plan, nil
 	}
 	plan.Problems = checkFamilies(s, r)
-	if r.Probe != nil && len(r.Endpoints) > 0 {
-		note("the members try to reach its endpoints")
-		plan.Probes = withoutForeignFamilies(s, j.probe(ctx, s, probeQuestion{*r.Probe, r.Endpoints}))
-		for _, p := range plan.Probes {
-			if !p.OK {
-				plan.Problems = append(plan.Problems, &join.Refusal{
-					Code: join.CodeUnreachable, Why: fmt.Sprintf("member %s does not reach %v: %s", p.Member, p.Endpoint, p.Why),
-					Fix: unreachedHint(p.Endpoint), Forceable: true,
-				})
-			}
-		}
+	if r.Probe != nil {
+		note("the members try to reach this machine")
+		j.probeMachine(ctx, s, r, plan)
 	}
 	return plan, nil
 }
@@ -196,15 +175,6 @@ func (j *JoinHandler) checkMember(s *fsm.State, r *join.Request, plan *join.Plan
 		return refusalOf(err)
 	}
 	return checkRejoin(s, r)
-}
-
-// unreachedHint returns what to do about an endpoint of a joining machine that does not answer.
-func unreachedHint(endpoint netip.AddrPort) string {
-	const open = "open the UDP port in the firewalls, or forward it; --force overrides this"
-	if a := endpoint.Addr(); a.IsGlobalUnicast() && !datadir.IsPublic(a) {
-		return "this is a private address: behind a NAT, as at most cloud providers, give the public one with --endpoint. Otherwise " + open
-	}
-	return open
 }
 
 // admit makes the machine a member, at the leader. It can be repeated, for example after a crash of either side.
@@ -332,35 +302,4 @@ func refusalOf(err error) *join.Refusal {
 		}
 	}
 	return r
-}
-
-// probe asks all running members to probe the endpoints of a joining machine.
-func (j *JoinHandler) probe(ctx context.Context, s *fsm.State, q probeQuestion) []join.Probe {
-	var all []join.Probe
-	for _, o := range s.Members {
-		if s.StatusOf(o.ID) != fsm.StatusUp {
-			continue
-		}
-		var found []join.Probe
-		if o.ID == j.id {
-			found = j.prober.probe(ctx, q.Who, q.Endpoints)
-		} else {
-			found = j.askProbe(ctx, o.ID, q)
-		}
-		for k := range found {
-			found[k].Member = o.Name
-		}
-		all = append(all, found...)
-	}
-	return all
-}
-
-// askProbe returns nothing if the member does not answer.
-func (j *JoinHandler) askProbe(ctx context.Context, member table.MemberID, q probeQuestion) []join.Probe {
-	found, err := callProbe.Ask(ctx, j.calls, member, q)
-	if err != nil || len(found) != len(q.Endpoints) {
-		j.logger.Warn("member could not probe", "member", uint16(member), "error", err)
-		return nil
-	}
-	return found
 }

@@ -27,6 +27,7 @@ type Options struct {
 	Version   string           // of its software
 	Feature   uint16           // its highest feature level
 	Probe     *vl1.Identity    // identity that answers HELLOs at the endpoints meanwhile: [Responder.Identity]; nil: none
+	ProbePort bool             // it also answers at the cluster port
 	Root      *vl1.Identity    // of the second cluster, if the token is for one
 	DryRun    bool             // only return the plan
 	Force     bool             // ignore forceable problems
@@ -180,6 +181,10 @@ func (o *Options) ask(ctx context.Context, address string, conn net.Conn) (*Resu
 			for _, p := range r.Plan.Problems {
 				p.Why, p.Fix = clean(p.Why), clean(p.Fix)
 			}
+			for i := range r.Plan.PortTests {
+				t := &r.Plan.PortTests[i]
+				t.From, t.Address, t.Protocol, t.Why = clean(t.From), clean(t.Address), clean(t.Protocol), clean(t.Why)
+			}
 			if o.DryRun {
 				return r, nil
 			}
@@ -208,7 +213,7 @@ func (o *Options) hello() ([]byte, error) {
 	}
 	a := Application{
 		Token: o.Token.ID, CSR: csr, Name: o.Name, Address: o.Address, Endpoints: o.Endpoints, Version: o.Version, Feature: o.Feature,
-		Probe: o.Probe, Root: o.Root, DryRun: o.DryRun, Force: o.Force, Return: o.Return,
+		Probe: o.Probe, ProbePort: o.ProbePort, Root: o.Root, DryRun: o.DryRun, Force: o.Force, Return: o.Return,
 	}
 	return json.Marshal(helloJSON{a, o.Token.secret.Reveal(), o.Now().UnixMilli()})
 }

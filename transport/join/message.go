@@ -23,6 +23,8 @@ type Application struct {
 	Feature   uint16           `json:"feature"`   // its highest feature level
 	// Probe is the identity that answers HELLOs at the endpoints during the exchange (see [Responder]), or nil.
 	Probe *vl1.Identity `json:"probe,omitempty"`
+	// ProbePort is set if that identity also answers at the cluster port (see [Responder.ListenClusterPort]).
+	ProbePort bool `json:"probe_port,omitempty"`
 	// Root is the identity of the second cluster that the machine founds. It is nil for a member, and may be nil in a dry run.
 	Root *vl1.Identity `json:"root,omitempty"`
 	// DryRun: change nothing. Force: ignore forceable problems.
@@ -50,6 +52,7 @@ type Plan struct {
 	Again       bool         `json:"again,omitempty"`        // the machine has already joined with this token
 	Members     []Member     `json:"members"`                // the present members
 	Probes      []Probe      `json:"probes,omitempty"`       // results of probing the endpoints
+	PortTests   []PortTest   `json:"port_tests,omitempty"`   // results of connecting to cluster ports
 	Problems    []*Refusal   `json:"problems,omitempty"`     // reasons for a refusal, those that cannot be forced first
 	Planet      []byte       `json:"planet,omitempty"`       // the current signed planet
 	AutoPublish bool         `json:"auto_publish"`           // the cluster signs and publishes the next planet itself

@@ -30,12 +30,14 @@ func NewProbeIdentity() (*vl1.SecretIdentity, error) {
 	return vl1.ParseSecretIdentity("00000" + k.Public().String()[:5] + ":0:" + k.SecretString())
 }
 
-// Responder answers HELLOs at the endpoints of a joining machine, so that members can test them. It has an identity of its own,
-// because the machine receives the root's identity only after it is admitted.
+// Responder answers at the endpoints and the cluster port of a joining machine, so that members can test them. It has an identity of its
+// own, because the machine receives the root's identity only after it is admitted.
 type Responder struct {
 	id *vl1.SecretIdentity
 
-	conns []*net.UDPConn // set by Listen, before Run
+	// The following are set by Listen and ListenClusterPort, before Run.
+	conns     []*net.UDPConn
+	listeners []net.Listener
 }
 
 // NewResponder returns a responder without sockets.
@@ -84,6 +86,9 @@ func (r *Responder) Run(ctx context.Context) error {
 	for _, c := range r.conns {
 		wg.Go(func() { r.answer(c) })
 	}
+	for _, l := range r.listeners {
+		wg.Go(func() { r.greet(l) })
+	}
 	<-ctx.Done()
 	r.Close()
 	wg.Wait()
@@ -94,6 +99,9 @@ func (r *Responder) Run(ctx context.Context) error {
 func (r *Responder) Close() {
 	for _, c := range r.conns {
 		_ = c.Close() // a UDP socket has no unsent data to lose
+	}
+	for _, l := range r.listeners {
+		_ = l.Close()
 	}
 }
 

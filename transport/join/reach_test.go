@@ -111,3 +111,48 @@ func TestResponderIsSilent(t *testing.T) {
 		t.Errorf("an answer of %d bytes to a question of %d", n, len(hello))
 	}
 }
+
+func TestClusterPort(t *testing.T) {
+	address := freeUDP(t, "127.0.0.1").String()
+	r := must(join.NewResponder())
+	if err := r.ListenClusterPort(address); err != nil {
+		t.Skip(err) // the port is free for UDP, but not for TCP
+	}
+	if err := must(join.NewResponder()).ListenClusterPort(address); err == nil {
+		t.Error("a port that is in use was opened")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = r.Run(ctx) })
+	defer running.Wait()
+	defer cancel()
+
+	const closed = "192.0.2.1:9995"
+	firewall := func(ctx context.Context, to string) (net.Conn, error) {
+		if to == closed {
+			return nil, context.DeadlineExceeded
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", to)
+	}
+	at, err := join.ReachResponder(ctx, firewall, r.Identity(), closed, address)
+	if err != nil {
+		t.Fatalf("the address in the other family is not tried: %v", err)
+	}
+	p := probe.New(nil)
+	p.UseIdentity(must(join.NewProbeIdentity()))
+	if _, err := p.Hello(ctx, *r.Identity(), at); err != nil {
+		t.Errorf("UDP: %v", err)
+	}
+	if _, err := join.ReachResponder(ctx, firewall, &must(join.NewProbeIdentity()).Identity, address); err == nil {
+		t.Error("another machine counts as the one that joins")
+	}
+
+	members := []join.Member{{Address: address, Status: "up"}, {Address: closed, Status: "up"}, {Address: closed, Status: "down"}}
+	tests := join.ReachMembers(ctx, firewall, "new", members, func(join.Member) string { return "" })
+	if len(tests) != 2 || tests[0].Refusal() != nil || tests[1].Refusal() == nil {
+		t.Fatalf("the results are %+v", tests)
+	}
+	if refusal := tests[1].Refusal(); refusal.Why != "new cannot connect to the cluster port "+closed+": no answer" || !refusal.Forceable {
+		t.Errorf("the refusal is %+v", refusal)
+	}
+}

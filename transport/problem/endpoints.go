@@ -46,7 +46,7 @@ var (
 	LimitReached = declare(Kind{
 		Code: "limit-reached", Severity: Warning, Title: "A limit refuses traffic",
 		Fix:  "If the sources are your own devices, raise the limit.",
-		Page: "security.md#many-devices-behind-one-address", Local: true, WithoutState: true, Fields: StatusNotices | MembersNotices,
+		Page: "ports.md#many-devices-behind-one-address", Local: true, WithoutState: true, Fields: StatusNotices | MembersNotices,
 	})
 )
 

@@ -49,7 +49,7 @@ var (
 	ClusterPortClosed = declare(Kind{
 		Code: "cluster-port-closed", Severity: Critical, Title: "Other members cannot connect to this one",
 		Fix:  "Open the cluster port for TCP and UDP, or correct cluster.address.",
-		Page: "security.md#ports-and-firewall", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	MembersNotFound = declare(Kind{
 		Code: "members-not-found", Severity: Warning, Title: "Other members do not answer",
@@ -60,7 +60,7 @@ var (
 	LinkBlocked = declare(Kind{
 		Code: "link-blocked", Severity: Warning, Title: "UDP between members is blocked",
 		Fix:  "Open the cluster port for UDP on both members.",
-		Page: "security.md#ports-and-firewall", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOfSame: []*Kind{MemberDown, MemberSilent},
 	})
 	CAInvalid = declare(Kind{
