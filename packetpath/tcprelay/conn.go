@@ -73,7 +73,7 @@ func (c *conn) close() {
 func (c *conn) read() error {
 	timeout := greetingTime
 	if c.greeted { // it was handed over
-		if !c.becomes(deviceKind) {
+		if !c.becomesDevice() {
 			return nil
 		}
 		timeout = c.relay.o.Limits.Idle
@@ -87,7 +87,7 @@ func (c *conn) read() error {
 		if first && c.head[0] == tlsHandshake && c.relay.o.Web != nil {
 			return c.serveWeb(slices.Concat(c.head[:n], c.unread))
 		}
-		if first && !c.becomes(deviceKind) {
+		if first && !c.becomesDevice() {
 			return nil
 		}
 		b := chunks.Get().(*chunk)
@@ -107,6 +107,12 @@ func (c *conn) read() error {
 		}
 		chunks.Put(b)
 	}
+}
+
+// becomesDevice prepares the connection for a ZeroTier client, and reports whether there was room for it.
+func (c *conn) becomesDevice() bool {
+	retransmitSoon(c.stream)
+	return c.becomes(deviceKind)
 }
 
 // readSome reads what a handover has brought, and then from the client.
