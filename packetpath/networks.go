@@ -155,7 +155,7 @@ func (m *Messenger) reply(q *NetworkRequest, p vl1.Packet) bool {
 	to := q.from
 	if len(p) > q.budget { // the request came by a path that is not confirmed, or through another root
 		at := q.session.route(w.now)
-		if at == nil {
+		if _, other := w.elsewhere(q.Device.Address, q.session); at == nil || other {
 			return m.sendThroughItsMember(q.session, p)
 		}
 		to = at.origin
@@ -163,7 +163,8 @@ func (m *Messenger) reply(q *NetworkRequest, p vl1.Packet) bool {
 	return m.send(q.session, to, p)
 }
 
-// sendThroughItsMember sends to a device that has no confirmed path here. Another root passes a request to any member.
+// sendThroughItsMember sends to a device that another member has. Another root passes a request to any member, and a path that the
+// device has had there may lead to a port of its former process.
 func (m *Messenger) sendThroughItsMember(s *session, p vl1.Packet) bool {
 	w := m.w
 	member, other := w.elsewhere(s.id.Address, s)

@@ -19,6 +19,9 @@ func (m *Messenger) PushRevocations(controller, device vl1.Address, asked *Netwo
 	}
 	s := w.root.sessions.get(device)
 	if s != nil && w.root.upstreamOf(device) == nil && w.sendOnPathsInUse(controller, s, asked, packet) {
+		if _, other := w.elsewhere(device, s); other && controller == w.root.self.Address {
+			m.sendThroughItsMember(s, packet())
+		}
 		return true
 	}
 	if asked != nil && asked.to != nil { // a hosted identity also answers devices of other members

@@ -43,13 +43,23 @@ func TestReserveCredentials(t *testing.T) {
 }
 
 // TestRequestAtAnotherMember: a device that has just started asks through another root, which passes the request to a member that has
-// no path to it. The device must get its configuration and the revocations.
+// no path to it, or one to a port of its former process. The device must get its configuration and the revocations.
 func TestRequestAtAnotherMember(t *testing.T) {
+	t.Run("no path", func(t *testing.T) { requestAtAnotherMember(t, false) })
+	t.Run("old path", func(t *testing.T) { requestAtAnotherMember(t, true) })
+}
+
+func requestAtAnotherMember(t *testing.T, wasThere bool) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
 		requests := make(collector, 1)
 		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController { return requests }}
 		l.start(2, nil)
+		if wasThere {
+			l.clientAt(0, 1, "192.0.2.7:30000").attach()
+			time.Sleep(10 * time.Second)
+		}
 		device := l.clientAt(1, 1, "192.0.2.7:40000").attach()
 		time.Sleep(time.Second)
 
