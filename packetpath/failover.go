@@ -453,6 +453,10 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 		o.of.Arrived++
 		c.resetArrived(o)
 		c.pin(o)
+	case settled && c.w.now-o.last < pushTimes[1]:
+		// The redirect may still be on its way. It takes the peer from its new member, and gives it back the dead path until the pins.
+		c.expect(&o)
+		c.wait(o, try)
 	case settled:
 		c.found(&o, at)
 	case c.w.now-o.since >= failoverGiveUp:
@@ -701,7 +705,7 @@ func (c *Failover) pinOtherFamily(o strandedPeer) {
 	}
 	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
 		c.budget--
-		c.selfRedirect(s, at, to, nil)
+		c.selfRedirect(s, at, to, nil, c.lostFamilies(&o, s, at))
 	}
 }
 
@@ -811,7 +815,11 @@ func (c *Failover) pin(o strandedPeer) {
 		if o.pinned == 0 {
 			gone = c.gone(&o) // the peer may have come by a direct packet, not by a redirect
 		}
-		c.selfRedirect(s, at, to, gone)
+		var offered []netip.AddrPort
+		if o.pinned == fsm.RescuePins-1 { // a further pin would remove the new path
+			offered = c.lostFamilies(&o, s, at)
+		}
+		c.selfRedirect(s, at, to, gone, offered)
 		o.last = w.now
 		o.row++
 	}
@@ -824,16 +832,35 @@ func (c *Failover) pin(o strandedPeer) {
 	}
 }
 
+// lostFamilies returns the endpoint of this member in each family that a peer had at the failed member, and has not used here since. The
+// client would try such a family again only after minutes, and be cut off if the other one broke meanwhile.
+func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoints []netip.AddrPort) {
+	for i, had := range [2]bool{o.v4, o.v6} {
+		v6 := i == 1
+		if !had || s.heardSince(v6, o.since) != nil {
+			continue
+		}
+		if own, ok := c.w.root.ownEndpoint(at, v6); ok {
+			endpoints = append(endpoints, own)
+		}
+	}
+	return endpoints
+}
+
 // selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths of lower
-// priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3.
-func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone []netip.AddrPort) {
-	var space [4]vl1.DirectPath
+// priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
+// endpoints from all its sockets, and adds them as further paths.
+func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, offered []netip.AddrPort) {
+	var space [5]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
 		paths = append(paths, redirectPath(ep))
 	}
 	if paths = append(paths, redirectPath(to)); len(gone) > 0 {
 		paths = append(paths, redirectPath(to))
+	}
+	for _, endpoint := range offered {
+		paths = append(paths, vl1.DirectPath{Endpoint: endpoint})
 	}
 	c.w.sendRedirect(at.origin, s, paths...)
 	c.w.inc(RescuePins)

@@ -246,6 +246,59 @@ func TestTwoPinsFollowASlowRedirect(t *testing.T) {
 	})
 }
 
+// The log may show a peer at a third member while the redirect is on its way. The redirect gives it the dead path back, so it needs its pins.
+func TestPinsFollowARedirectThatCameLate(t *testing.T) {
+	inCluster(t, 3, nil, func(l *lab) {
+		other := l.rescuers()
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		l.lose(1)
+		p, _ := c.relayed(other, time.Second)
+		successor, third := l.nodes[1], l.nodes[2]
+		if c.push(p) == third.v4 {
+			successor, third = third, successor
+		}
+		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: third.id, Epoch: 1, V4: c.addr}})
+		time.Sleep(350 * time.Millisecond)
+		c.at = successor
+		c.hello(nil)
+		for c.next() != nil {
+		}
+		if pins := l.sum(packetpath.RescuePins); pins != fsm.RescuePins {
+			t.Errorf("%d pins, want %d", pins, fsm.RescuePins)
+		}
+	})
+}
+
+// A peer that had both families at the failed member may arrive in one. The last pin gives it an endpoint in the other.
+func TestFailoverOffersTheOtherFamily(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		other := l.rescuers()
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		c.from("[2001:db8::7]:40000").attach()
+		l.lose(1)
+		c.relayed(other, time.Second)
+		c.at = l.nodes[1]
+		c.hello(nil)
+		var offers [][]netip.AddrPort // of each pin
+		for p := c.next(); p != nil; p = c.next() {
+			if p.Verb() != vl1.VerbPushDirectPaths {
+				continue
+			}
+			paths, _ := vl1.DecodePushDirectPaths(p, nil)
+			var offered []netip.AddrPort
+			for _, path := range paths {
+				if path.Flags == 0 {
+					offered = append(offered, path.Endpoint)
+				}
+			}
+			offers = append(offers, offered)
+		}
+		if got, want := fmt.Sprint(offers), fmt.Sprintf("[[] [] [%v]]", c.at.v6); got != want {
+			t.Errorf("the pins offer %s, want %s", got, want)
+		}
+	})
+}
+
 // All self-redirects go to the same socket of the client, not to the one that sent last. A redirect raises the priority of the path that it
 // arrives on, and the paths of other sockets start at the lowest priority.
 func TestPinsGoToOneSocket(t *testing.T) {

@@ -99,8 +99,9 @@ func TestAClientForgetsADeadMemberAtOnceIfAnotherHasItsOtherFamily(t *testing.T)
 		for p != nil && p.Verb() != vl1.VerbPushDirectPaths {
 			p = c.next()
 		}
-		if to := c.push(p); to != c.at.v6 {
-			t.Errorf("redirected to %v", to)
+		paths, _ := vl1.DecodePushDirectPaths(p, nil)
+		if want := []vl1.DirectPath{{Flags: vl1.PathRedirect, Endpoint: c.at.v6}, {Endpoint: c.at.v4}}; !slices.Equal(paths, want) {
+			t.Errorf("pushed %+v, want a redirect and an offer of the lost family: %+v", paths, want)
 		}
 	})
 }
