@@ -30,6 +30,8 @@ type partners struct {
 	resets   Bucket                    // of this peer, because its partners roam
 	retests  Bucket                    // the same, because they restart or lose a family
 	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
+
+	beforeRelay atomic.Pointer[path] // its last direct path before it came through the TCP relay of another root, or nil
 }
 
 // partnersOrNew returns the partners of a session. Most peers never have one, so the first call allocates them.

@@ -124,6 +124,34 @@ func TestADeviceThatWasShutOutGetsNoNewAddress(t *testing.T) {
 	})
 }
 
+// A device uses the TCP relay of another root, and that root fails just after UDP has begun to work again.
+func TestTheDirectPathIsTriedWhenARelayFallsSilent(t *testing.T) {
+	inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
+			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].v4}},
+			{Identity: identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
+		}}
+		planet.Sign(l.signs)
+		l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		direct := l.client(1, "192.0.2.7:40000").attach()
+		relayed := direct.roam("198.51.100.1:39001")
+		for began := time.Now(); time.Since(began) < 10*time.Second; {
+			relayed.reports()
+		}
+		direct.mute = true
+		for direct.next() != nil { // the ECHOs that tested the old path
+		}
+
+		sender := l.client(2, "192.0.2.8:40000").attach()
+		time.Sleep(6 * time.Second)
+		sender.raw(frame(sender, direct, 0))
+		time.Sleep(2 * time.Second)
+		if p := direct.next(); p == nil || p.Verb() != vl1.VerbEcho {
+			t.Errorf("the direct path got %v, want an ECHO", p)
+		}
+	})
+}
+
 func TestAnotherSocketIsNoRoaming(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.partners()

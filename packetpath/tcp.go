@@ -73,6 +73,7 @@ func (w *worker) helloOverTCP(a vl1.Address, from origin) {
 // must learn another endpoint with each new connection, and when UDP is back. A reset does both. before is the path that relays used until
 // now, or nil.
 func (w *worker) noticeConnection(s *session, at, before *path) {
+	w.noteRelayOfOtherRoot(s, at, before)
 	usedTCP := before != nil && before.tcp
 	if !at.tcp && !usedTCP || !w.testsPaths() || !w.isClient(s) {
 		return
@@ -81,6 +82,42 @@ func (w *worker) noticeConnection(s *session, at, before *path) {
 	if before != nil && !usedTCP {
 		w.retestPartners(s)
 	}
+}
+
+// noteRelayOfOtherRoot remembers the direct path of a client whose packets have begun to come from the TCP relay of another root.
+func (w *worker) noteRelayOfOtherRoot(s *session, at, before *path) {
+	if before != nil && !before.tcp && w.isAtOtherRoot(at) && !w.isAtOtherRoot(before) {
+		s.partnersOrNew().beforeRelay.Store(before)
+	}
+}
+
+// echoPastRelay sends an ECHO to the former direct path of a client that no longer answers through the relay of another root. Its UDP
+// may work again. The client keeps that path open, because it sends each packet over UDP, too. But it does not notice that before it
+// receives something, and no other root may be left to send it.
+func (w *worker) echoPastRelay(s *session, silent *path) {
+	p := s.partners.Load()
+	if p == nil || !w.isAtOtherRoot(silent) {
+		return
+	}
+	if direct := p.beforeRelay.Load(); direct != nil {
+		w.seal(direct.origin, s, w.challengePacket(s))
+	}
+}
+
+// isAtOtherRoot reports whether a path leads to an IP address of another root of the planet.
+func (w *worker) isAtOtherRoot(at *path) bool {
+	planet := w.root.view.State().Planet
+	if planet == nil {
+		return false
+	}
+	sameIP := func(e netip.AddrPort) bool { return e.Addr() == at.addr.Addr() }
+	for i := range planet.World.Roots {
+		root := &planet.World.Roots[i]
+		if root.Identity.Address != w.root.self.Address && slices.ContainsFunc(root.Endpoints, sameIP) {
+			return true
+		}
+	}
+	return false
 }
 
 // dropClosed removes the paths of connections that have ended.
