@@ -29,6 +29,15 @@ type clientLimit struct {
 	device *device
 	delay  time.Duration
 	why    string
+	// measured returns the delay at the end of the step, if it depends on what the client did. The caller holds lab.mu. It may be nil.
+	measured func(now time.Time) time.Duration
+}
+
+func (c *clientLimit) allowed(now time.Time) time.Duration {
+	if c.measured != nil {
+		return c.measured(now)
+	}
+	return c.delay
 }
 
 // dealFaults deals the deck again and again, shuffled each time, so that all faults come equally often.
@@ -143,8 +152,8 @@ func (l *lab) measure(s *judge.Step, a action) {
 		if p.to == nil {
 			f.Kind = judge.Names
 		}
-		if a.limit != nil && (p.from == a.limit.device || p.to == a.limit.device) {
-			f.Allowed = a.limit.delay.Seconds()
+		if a.limit != nil && (p.from == a.limit.device || p.to == a.limit.device) && a.limit.allowed(now) > 0 {
+			f.Allowed = seconds(a.limit.allowed(now))
 			s.Limit = a.limit.why
 		}
 		if p.judged {

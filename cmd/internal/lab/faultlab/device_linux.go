@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
@@ -133,15 +135,22 @@ func (l *lab) createNetworks(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := l.authorize(ctx, d, "authorize"); err != nil {
-			return err
-		}
-		_, err := l.operate(ctx, controller, "network", "device", "set", networkName, d.address.String(), "--address", d.ip.String(), "--yes")
-		if err != nil {
-			return err
-		}
 	}
-	return nil
+	var group errgroup.Group // on the globe, each command takes a second
+	for _, d := range l.devices {
+		group.Go(func() error { return l.admit(ctx, d) })
+	}
+	return group.Wait()
+}
+
+// admit authorizes a device, and gives it its address.
+func (l *lab) admit(ctx context.Context, d *device) error {
+	if err := l.authorize(ctx, d, "authorize"); err != nil {
+		return err
+	}
+	controller := l.cluster(d.state.Controller)[0]
+	_, err := l.operate(ctx, controller, "network", "device", "set", networkName, d.address.String(), "--address", d.ip.String(), "--yes")
+	return err
 }
 
 func (l *lab) createNetwork(ctx context.Context, m *member) error {

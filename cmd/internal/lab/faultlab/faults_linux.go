@@ -17,6 +17,7 @@ const (
 	needsBob
 	needsIsland
 	needsRealClients
+	needsRealClientsAndBob
 )
 
 // fault is a kind of trouble. plan chooses the victims, and changes nothing.
@@ -46,8 +47,10 @@ var faults = []fault{
 	{"ipv6-breaks", "IPv6 stops working at a dual-stack device", needsNothing, ipv6Breaks},
 	{"move", "a device moves to another LAN", needsRealClients, move},
 	{"sleep", "a device sleeps for 12 to 35 s", needsNothing, deviceSleeps},
+	{"tcp-sleep", "the same, at a device on the TCP relay", needsRealClients, tcpDeviceSleeps},
 	{"client-restart", "a client restarts", needsNothing, clientRestart},
 	{"udp-blocked", "a firewall begins to block UDP at a device that has a TCP relay", needsRealClients, udpBlocked},
+	{"relay-left", "a cluster is killed within seconds after a device has left the TCP relay", needsRealClientsAndBob, relayLeft},
 	{"shut-out", "a device is shut out, and its partner restarts", needsRealClients, shutOut},
 	{"upstream-new-address", "with an upstream, the server's home router gets a new address", needsIsland, upstreamNewAddress},
 	{"two-at-once", "a fault of a member and a fault of a device, at the same moment", needsNothing, twoAtOnce},
@@ -185,13 +188,22 @@ func portClosed(ipv4, ipv6 bool) func(context.Context, *lab) (action, action) {
 
 func partition(_ context.Context, l *lab) (damage, repair action) {
 	m := l.victim(l.fleet())
-	return l.toggle(m.name, func(broken bool) {
+	damage, repair = l.toggle(m.name, func(broken bool) {
 		for _, other := range l.fleet() {
 			if other != m {
 				l.world.Cut(m.name, other.name, broken)
 			}
 		}
 	})
+	const why = "a client has one TCP relay (service/OneService.cpp:2592 of 1.14.1), and its partners relay all packets through one " +
+		"member (Switch::_trySend in node/Switch.cpp), so a device is cut off together with its relay"
+	for _, d := range l.devices {
+		if d.onlyTCP && d.relay == m.name {
+			began := time.Now()
+			damage.limit = &clientLimit{device: d, why: why, measured: func(now time.Time) time.Duration { return now.Sub(began) }}
+		}
+	}
+	return damage, repair
 }
 
 func clustersApart(_ context.Context, l *lab) (damage, repair action) {
@@ -248,23 +260,36 @@ func ipv6Breaks(_ context.Context, l *lab) (damage, repair action) {
 func move(ctx context.Context, l *lab) (damage, repair action) {
 	d := l.anyDevice(func(d *device) bool { return onlyIPv4(d) && !d.onlyTCP })
 	const why = "the client looks for new local addresses every 30 s (ZT_BINDER_REFRESH_PERIOD, osdep/Binder.hpp:66 of 1.14.1)"
-	return action{what: d.String(), do: func() error { return d.home.Move(ctx) }, limit: &clientLimit{d, 30 * time.Second, why}}, action{}
+	limit := &clientLimit{device: d, delay: 30 * time.Second, why: why}
+	return action{what: d.String(), do: func() error { return d.home.Move(ctx) }, limit: limit}, action{}
 }
 
-func deviceSleeps(_ context.Context, l *lab) (damage, repair action) {
-	d := l.anyDevice(always)
+func deviceSleeps(ctx context.Context, l *lab) (damage, repair action) {
+	return l.sleeping(ctx, l.anyDevice(always))
+}
+
+func tcpDeviceSleeps(ctx context.Context, l *lab) (damage, repair action) {
+	return l.sleeping(ctx, l.anyDevice(func(d *device) bool { return d.onlyTCP }))
+}
+
+func (l *lab) sleeping(ctx context.Context, d *device) (damage, repair action) {
 	hold := l.between(12, 35)
 	what := fmt.Sprintf("%v for %v", d, hold)
-	signal := func(s syscall.Signal) func() error {
-		return func() error {
-			l.change(func() {
-				d.state.Down = s == syscall.SIGSTOP
-				l.unplugged[d.name] = d.state.Down
-			})
-			return d.process.Signal(s)
-		}
-	}
-	return action{what: what, do: signal(syscall.SIGSTOP), hold: hold, timed: true}, action{what: what, do: signal(syscall.SIGCONT)}
+	damage = action{what: what, hold: hold, timed: true, do: func() error {
+		l.change(func() { d.state.Down = true })
+		// The kernel of a machine that sleeps stops, too. This one goes on, so it must have no TCP segment left to repeat.
+		const lastSegments = 300 * time.Millisecond
+		err := errors.Join(d.process.Signal(syscall.SIGSTOP), sleep(ctx, lastSegments))
+		l.change(func() { l.unplugged[d.name] = true })
+		return err
+	}}
+	return damage, action{what: what, do: func() error {
+		l.change(func() {
+			d.state.Down = false
+			l.unplugged[d.name] = false
+		})
+		return d.process.Signal(syscall.SIGCONT)
+	}}
 }
 
 func (l *lab) restarting(d *device) action {
@@ -275,19 +300,47 @@ func clientRestart(_ context.Context, l *lab) (damage, repair action) {
 	return l.restarting(l.anyDevice(always)), action{}
 }
 
+// beginsTCP is the time without UDP after which a client that sends little has a connection to its relay.
+const beginsTCP = 65 * time.Second
+
+func fallsBackToTCP(d *device) bool { return d.relay != "" && !d.onlyTCP }
+
 func udpBlocked(_ context.Context, l *lab) (damage, repair action) {
-	d := l.anyDevice(func(d *device) bool { return d.relay != "" && !d.onlyTCP })
+	d := l.anyDevice(fallsBackToTCP)
 	const why = "the client begins TCP with its first packet after 60 s without UDP, which may come 5 s later, " +
 		"and only if it has sent nothing for 2.5 s (service/OneService.cpp:143 and 3652 of 1.14.1)"
-	const beginsTCP = 65 * time.Second
 	damage, repair = l.toggle(d.String(), func(broken bool) {
 		d.state.NoUDP = broken
 		if broken {
 			d.quietUntil = time.Now().Add(beginsTCP)
 		}
 	})
-	damage.limit = &clientLimit{d, beginsTCP, why}
+	damage.limit = &clientLimit{device: d, delay: beginsTCP, why: why}
 	return damage, repair
+}
+
+// relayLeft judges only the end of the cluster. The fault udp-blocked judges the way to the relay.
+func relayLeft(ctx context.Context, l *lab) (damage, repair action) {
+	d := l.anyDevice(fallsBackToTCP)
+	members := l.cluster(pick(l, []string{alice, bob}))
+	pause := l.between(0, 6)
+	what := fmt.Sprintf("%s, %v after %v", members[0].cluster, pause, d)
+	damage = action{what: what, hold: noticed, do: func() error {
+		l.change(func() {
+			d.state.Down = true
+			d.state.NoUDP = true
+			d.quietUntil = time.Now().Add(beginsTCP)
+		})
+		if err := sleep(ctx, beginsTCP+noticed); err != nil {
+			return err
+		}
+		l.change(func() {
+			d.state.Down = false
+			d.state.NoUDP = false
+		})
+		return errors.Join(sleep(ctx, pause), l.killMembers(members...))
+	}}
+	return damage, l.starts(what, members...)
 }
 
 func isGuest(d *device) bool { return d.guest }
@@ -327,10 +380,38 @@ func upstreamNewAddress(ctx context.Context, l *lab) (damage, repair action) {
 }
 
 func twoAtOnce(ctx context.Context, l *lab) (damage, repair action) {
-	ofMember := pick(l, []fault{{name: "kill", plan: kill}, {name: "black-hole", plan: blackHole}, {name: "port-closed", plan: portClosed(true, true)}})
-	ofDevice := pick(l, []fault{{name: "new-address", plan: newAddress}, {name: "client-restart", plan: clientRestart}})
+	ofMember := pick(l, []fault{
+		{name: "kill", plan: kill}, {name: "black-hole", plan: blackHole}, {name: "port-closed", plan: portClosed(true, true)},
+	})
 	first, repair := ofMember.plan(ctx, l)
-	second, _ := ofDevice.plan(ctx, l)
-	what := fmt.Sprintf("%s %s and %s %s", ofMember.name, first.what, ofDevice.name, second.what)
-	return action{what: what, hold: noticed, do: func() error { return errors.Join(first.do(), second.do()) }}, repair
+	both := func(name string, second action) action {
+		what := fmt.Sprintf("%s %s and %s %s", ofMember.name, first.what, name, second.what)
+		return action{what: what, hold: noticed, do: func() error { return errors.Join(first.do(), second.do()) }}
+	}
+	if l.random.IntN(2) == 0 {
+		return both("client-restart", l.restarting(l.anyDevice(always))), repair
+	}
+	d := l.anyDevice(onlyIPv4)
+	damage = both("new-address", renumber(ctx, d))
+	damage.limit = unseenAtNewAddress(d)
+	return damage, repair
+}
+
+// unseenAtNewAddress is the limit of a device whose NAT is new, and that sends only to a member that has failed. No packet passes the NAT.
+// It applies only if the internet has carried no packet from the new address to a working member for longer than usual.
+func unseenAtNewAddress(d *device) *clientLimit {
+	const usual = 5500 * time.Millisecond // a client sends its member a request every 5 s
+	const why = "a client sends only to the member in use, and to the other root every 224 s (_PingPeersThatNeedPing in node/Node.cpp " +
+		"of 1.14.1), so after the loss of that member no other one learns its new address"
+	began := time.Now()
+	return &clientLimit{device: d, why: why, measured: func(now time.Time) time.Duration {
+		unseen := now.Sub(began)
+		if d.traffic.seenSince.After(began) {
+			unseen = d.traffic.seenSince.Sub(began)
+		}
+		if unseen <= usual {
+			return 0
+		}
+		return unseen
+	}}
 }

@@ -34,7 +34,7 @@ func globeMembers(seed uint64) (plans []memberPlan) {
 }
 
 // lastMile is the place of each device. The table of cities has the rest of the way.
-var lastMile = at(0, 0)
+var lastMile = &internet.Place{Line: 5}
 
 // Steering is judged by the twelve devices behind strict NATs, whose pings are relayed. The others have direct paths, and must keep them.
 var globeDevices = []devicePlan{

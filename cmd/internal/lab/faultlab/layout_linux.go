@@ -59,7 +59,7 @@ var devicePlans = []devicePlan{
 	{name: "counting", nat: internet.Counting, ipv4: at(37, 15), pings: "dual2", names: true},
 	// IPv6 is the faster family of dual1. The families of dual2 are nearest to different members.
 	{name: "dual1", nat: internet.Strict, ipv4: at(12, -10), ipv6: at(12, -2), pings: "strict1"},
-	{name: "dual2", nat: internet.Strict, ipv4: at(-2, 0), ipv6: at(6, 16)},
+	{name: "dual2", nat: internet.Strict, ipv4: at(-2, 0), ipv6: at(6, 16), pings: "tcp"},
 	{name: "forgetful", nat: internet.Forgetful, ipv4: at(-1, 3)},
 	{name: "ipv6", ipv6: at(14, 1), pings: "double", names: true},
 	{name: "tcp", nat: internet.Strict, ipv4: at(0, -3), pings: "strict2", relay: "a1", onlyTCP: true},

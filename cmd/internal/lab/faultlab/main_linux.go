@@ -326,9 +326,9 @@ func (o *options) chooseFaults(names string) (deck []fault, err error) {
 
 func (o *options) lacks(n need) string {
 	switch {
-	case n == needsBob && o.clusters < 2:
+	case (n == needsBob || n == needsRealClientsAndBob) && o.clusters < 2:
 		return "two clusters"
-	case (n == needsRealClients || n == needsIsland) && len(o.clients) == 0:
+	case (n == needsRealClients || n == needsRealClientsAndBob || n == needsIsland) && len(o.clients) == 0:
 		return "real clients"
 	}
 	return ""

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"time"
@@ -134,6 +135,9 @@ func (l *lab) listen(p *probe) {
 		if from.String() == p.target.String() && p.isAnswer(buffer[:size]) {
 			l.mu.Lock()
 			p.noteAnswer(buffer[:size], time.Now())
+			if _, forbidden := p.expected(&l.world); forbidden {
+				fmt.Fprintf(l.diary, "%s %v got in\n", time.Now().Format(clockFormat), p)
+			}
 			l.mu.Unlock()
 		}
 	}

@@ -111,17 +111,21 @@ func report(w io.Writer, dirs []string, asJSON bool) error {
 }
 
 func writeVerdict(w io.Writer, results []result) {
-	var dealt, failed int
+	var dealt, failed, limited int
 	var stalled, longestStall float64
 	for _, r := range results {
 		stalled += r.Stalled
 		longestStall = max(longestStall, r.Stalled)
-		broken := map[int]bool{}
+		broken, atLimit := map[int]bool{}, map[int]bool{}
 		for _, s := range r.Steps {
 			broken[s.Number] = broken[s.Number] || len(s.Violations()) > 0
+			if s.ShowsClientLimit() {
+				atLimit[s.Number] = true
+			}
 			stalled += s.Stalled
 			longestStall = max(longestStall, s.Stalled)
 		}
+		limited += len(atLimit)
 		for _, isBroken := range broken {
 			dealt++
 			if isBroken {
@@ -132,7 +136,8 @@ func writeVerdict(w io.Writer, results []result) {
 			fmt.Fprintf(w, "\nseed %d:\n  %s\n  logs and captures: %s\n  repeat: %s\n", r.Seed, strings.Join(failures, "\n  "), r.Dir, r.Repeat)
 		}
 	}
-	fmt.Fprintf(w, "\nseeds: %d, faults: %d, faults that broke a rule: %d\n", len(results), dealt, failed)
+	fmt.Fprintf(w, "\nseeds: %d, faults: %d, faults that broke a rule: %d, that met a limit of the client: %d\n",
+		len(results), dealt, failed, limited)
 	if stalled > 0 {
 		fmt.Fprintf(w, "The machine stalled for %.1f s, at most %.1f s in one step. The figures include that.\n", stalled, longestStall)
 	}

@@ -1,13 +1,14 @@
 package main
 
 import (
+	"net/netip"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// traffic is what the internet has seen of a device. The judge never uses it: it chooses victims, and explains.
+// traffic is what the internet has seen of a device. It chooses victims, and shows what the client itself has left undone.
 type traffic struct {
 	via       *member // gets its packets for other devices
 	viaIPv6   bool
@@ -18,6 +19,9 @@ type traffic struct {
 	relayedPings int // and answers
 	resets       int
 	lastReset    time.Time
+
+	seenAt    netip.Addr // the IPv4 address from which its last packet reached a working member
+	seenSince time.Time  // of the first such packet from there
 }
 
 // resetLength is the time in which a member repeats the packets of one reset.
@@ -67,13 +71,18 @@ func (l *lab) pass(p *internet.Packet) bool {
 		}
 	}
 	m := l.world.Members[to]
-	if m == nil || !p.UDP || p.Destination.Port() != clientPort {
+	if m == nil {
 		return true
 	}
-	if ipv6 {
-		return !m.Closed6
+	closed := ipv6 && m.Closed6 || !ipv6 && m.Closed4
+	if closed && p.UDP && p.Destination.Port() == clientPort {
+		return false
 	}
-	return !m.Closed4
+	if d := l.device(from); d != nil && !m.Down && !ipv6 && d.traffic.seenAt != p.Source.Addr() {
+		d.traffic.seenAt = p.Source.Addr()
+		d.traffic.seenSince = time.Now()
+	}
+	return true
 }
 
 func (l *lab) observe(p *internet.Packet) {

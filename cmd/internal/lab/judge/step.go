@@ -1,6 +1,9 @@
 package judge
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // The limits of the rules, in seconds.
 const (
@@ -70,6 +73,11 @@ func (s *Step) Violations() (all []string) {
 		all = append(all, "no status reported a problem")
 	}
 	return all
+}
+
+// ShowsClientLimit reports whether a figure is over the limit of its rule at a device that the client holds up.
+func (s *Step) ShowsClientLimit() bool {
+	return slices.ContainsFunc(s.Figures, func(f Figure) bool { return f.Allowed > 0 && f.Seconds > f.limit() })
 }
 
 // Worst returns the worst figure of a kind.
