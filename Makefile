@@ -116,6 +116,11 @@ api: ## Check that the exported Go API is compatible with the promised one
 api-promise: api ## Promise the exported Go API as it is now, for a release
 	@GO=$(GO) scripts/api.sh promise
 
+.PHONY: nearest
+nearest: ## Steer devices in all cities to twelve members in virtual time, then keep calm [DEVICES=5000] [CALM=5m] [DATABASE=no|exact|wrong]
+	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/rootd \
+		-globe.devices $(or $(DEVICES),5000) -globe.calm $(or $(CALM),5m)
+
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
 	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/rootd \

@@ -306,7 +306,7 @@ func TestConsideringDoesNotAllocate(t *testing.T) {
 		&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
 	hints := 0
 	if n := testing.AllocsPerRun(1000, func() {
-		s.considered.Store(0)
+		s.considered.set(0)
 		s.v4.Load().heard.Store(b.w.now)
 		b.w.consider(s)
 		hints += len(b.w.hints)

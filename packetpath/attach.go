@@ -204,6 +204,7 @@ func (w *worker) observe(s *session, at *path) {
 		return
 	}
 	s.observed.set(w.now)
+	s.considerSoon(w.now) // a new address or planet can change the decision
 	protocol, major, minor, revision := unpackVersion(s.version.Load())
 	o := fsm.Observation{
 		Identity: s.id, Protocol: protocol, Major: major, Minor: minor, Revision: revision,

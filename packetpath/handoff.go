@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A handoff moves a peer from this member to another one; docs/handoff.md has the steps. The workers do little for it: they find peers that
+// A handoff moves a peer from this member to another one; docs/internals/steering.md has the steps. The workers do little for it: they find peers that
 // should move ([worker.consider]), do not answer peers that are moving ([session.away]), and recognize peers that arrive ([worker.place]).
 // The handoff manager does the rest in one goroutine. It proposes the intent, redirects the peer when the view shows that the log accepted
 // the intent, waits for the target, and takes the peer back if the target does not see it.
@@ -27,12 +27,14 @@ type HandoffSink interface {
 }
 
 const (
-	considerEvery = 60_000 // ms between two decisions about a peer that stays
-	drainEvery    = 5_000  // the same for a member that drains
-	freshEnough   = 60_000 // ms since the last packet on the path of a redirect: the NAT must still be open
-	hintQueue     = 4096   // peers that wait for the handoff manager
-	lookAfter     = 90     // s after a push in which a peer is checked often
-	levelAfter    = 40     // s in which the other family may follow to the new member; includes one visit of the maintenance loop
+	considerEvery    = 60_000 // ms between two decisions about a peer that stays
+	drainEvery       = 5_000  // the same for a member that drains
+	newsInLog        = 3_000  // ms after which the log has what this member has reported
+	followMembersFor = 90_000 // ms after a member has started or stopped in which each visit decides again
+	freshEnough      = 60_000 // ms since the last packet on the path of a redirect: the NAT must still be open
+	hintQueue        = 4096   // peers that wait for the handoff manager
+	lookAfter        = 90     // s after a push in which a peer is checked often
+	levelAfter       = 40     // s in which the other family may follow to the new member; includes one visit of the maintenance loop
 )
 
 // leaving is the state of a handoff of one family, for the workers. Only the handoff manager writes it.
@@ -59,10 +61,10 @@ func (w *worker) consider(s *session) {
 	if drains(state, r.member) {
 		every = drainEvery
 	}
-	if next := s.considered.Load(); w.now < next && next <= w.now+every {
+	if next := s.considered.ms(); w.now < next && next <= w.now+every {
 		return // a later time was set before the drain started
 	}
-	s.considered.Store(w.now + every)
+	s.considered.set(w.now + every)
 	var words table.Words
 	a := s.id.Address
 	if len(state.Members) < 2 || !state.PeerSteered(a, &words) {
@@ -71,7 +73,7 @@ func (w *worker) consider(s *session) {
 	moved := words.HandedOff()
 	if moved {
 		if at := w.unpack(a, &words).Handoff.At; at != 0 && state.Seconds() < at+lookAfter {
-			s.considered.Store(w.now + drainEvery) // the other family may have to follow
+			s.considered.set(w.now + drainEvery) // the other family may have to follow
 		}
 	}
 	for _, v6 := range [2]bool{false, true} {
@@ -79,7 +81,11 @@ func (w *worker) consider(s *session) {
 		if id, ok := state.AttachedIn(&words, v6); !ok || id != r.member || at == nil || at.tcp || w.now-at.heard.Load() > freshEnough {
 			continue
 		}
-		to := w.wanted(state, a, &words, v6)
+		if w.needsMeasurement(state, s, &words, v6) {
+			w.hints = append(w.hints, s)
+			return
+		}
+		to := w.wanted(state, a, &words, v6, r.measurementOf(state, s, v6))
 		if to == 0 && !moved {
 			continue // it stays, and its path needs no higher priority
 		}
@@ -91,6 +97,15 @@ func (w *worker) consider(s *session) {
 	}
 }
 
+// considerSoon brings the next decision about the peer forward, to the next visit of the maintenance loop or the one after it.
+func (s *session) considerSoon(now int64) { s.considered.set(min(s.considered.ms(), now+newsInLog)) }
+
+// considerNotBefore postpones the next decision about the peer.
+func (s *session) considerNotBefore(ms int64) {
+	const roundUp = 999 // a stamp has whole seconds
+	s.considered.set(max(s.considered.ms(), ms+roundUp))
+}
+
 // unpack returns the record of a peer without the key. It is valid until the next call.
 func (w *worker) unpack(a vl1.Address, words *table.Words) *table.Record {
 	w.rec.Address = a
@@ -99,21 +114,21 @@ func (w *worker) unpack(a vl1.Address, words *table.Words) *table.Record {
 }
 
 // target returns the member that should serve a peer that is attached here, 0: this one, or the log does not allow the handoff.
-func (w *worker) target(state *fsm.State, rec *table.Record, v6 bool) table.MemberID {
+func (w *worker) target(state *fsm.State, rec *table.Record, v6 bool, m Measurement) table.MemberID {
 	var words table.Words
 	rec.Words(&words)
-	if to := w.wanted(state, rec.Address, &words, v6); w.mayGo(state, rec, v6, to) {
+	if to := w.wanted(state, rec.Address, &words, v6, m); w.mayGo(state, rec, v6, to) {
 		return to
 	}
 	return 0
 }
 
 // wanted returns the member that should serve a peer that is attached here, 0: this one.
-func (w *worker) wanted(state *fsm.State, a vl1.Address, words *table.Words, v6 bool) (to table.MemberID) {
+func (w *worker) wanted(state *fsm.State, a vl1.Address, words *table.Words, v6 bool, m Measurement) (to table.MemberID) {
 	if w.root.steer != nil {
 		to = w.root.steer(state, w.unpack(a, words), v6)
 	} else {
-		to = table.MemberID(w.decide(state, a, words, v6).Target)
+		to = table.MemberID(w.decide(state, a, words, v6, m).Target)
 	}
 	if to == 0 && drains(state, w.root.member) {
 		to = fallbackTarget(state, w.unpack(a, words), v6, w.root.member)
@@ -318,7 +333,7 @@ const (
 	behindFor    = 1_500  // ms by which this view may be behind that of another member
 )
 
-// handoffManager runs the handoffs of this member. One goroutine owns it.
+// handoffManager runs the handoffs of this member, and the measurements that precede them (measure.go). One goroutine owns it.
 type handoffManager struct {
 	w      *worker
 	moves  map[peerFamily]*move
@@ -327,6 +342,9 @@ type handoffManager struct {
 	budget float64     // handoffs that may start now
 	steps  []fsm.Handoff
 	self   incarnation // this member in the log
+
+	runs        map[peerFamily]*measurementRun
+	probeBudget Bucket
 }
 
 type freshPeer struct {
@@ -400,7 +418,7 @@ func (c *handoffManager) run(ctx context.Context) {
 
 // idle reports whether there is nothing to do. The ticker stops then, because it is the largest CPU cost of an idle process.
 func (c *handoffManager) idle() bool {
-	return len(c.moves)+len(c.fresh)+len(c.w.root.hints)+len(c.w.root.arrivals) == 0
+	return len(c.moves)+len(c.runs)+len(c.fresh)+len(c.w.root.hints)+len(c.w.root.arrivals) == 0
 }
 
 // work runs all steps that are due.
@@ -419,6 +437,7 @@ func (c *handoffManager) work(state *fsm.State) {
 			m.leaving().to.Store(0)
 		}
 	}
+	c.advanceMeasurements(state)
 	c.begin(state)
 }
 
@@ -428,6 +447,9 @@ func (c *handoffManager) abandon() {
 		m.leaving().until.Store(0)
 	}
 	clear(c.moves)
+	for key := range c.runs {
+		c.endRun(key)
+	}
 }
 
 // begin starts handoffs. It checks all peers that arrive, and moves as many others as the rate allows.
@@ -525,7 +547,11 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 			return false
 		}
 		here = true
-		if to := w.target(state, &rec, v6); to != 0 && w.portFits(state, s.freshest(v6, w.now), to) {
+		var measured Measurement // without it, the log's rows and positions decide
+		if guess := c.measureIfDue(state, s, &rec, v6); !guess {
+			measured = w.root.measurementOf(state, s, v6)
+		}
+		if to := w.target(state, &rec, v6, measured); to != 0 && w.portFits(state, s.freshest(v6, w.now), to) {
 			c.offer(s, &rec, v6, to)
 			return true
 		}

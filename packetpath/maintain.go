@@ -27,12 +27,28 @@ type maintenance struct {
 
 	shard                  int // to visit next
 	cleanedMs, announcedMs int64
+	offeredMs              int64 // of the last round trips for the log
 	sessions               int   // at the last tick
 	deviceSeenMs           int64 // when a session may last have been that of a device
 
 	tick    <-chan time.Time
 	changed <-chan struct{} // ends the rest; nil: the loop does not rest
 }
+
+// rttBook holds the budgets of one tick, and the work in progress. The maintenance loop owns it.
+type rttBook struct {
+	echoes   int // ECHOs that may be sent in this tick
+	planets  int // planets that may be sent without a HELLO in this tick
+	standbys int // messages to standbys that may be sent in this tick
+
+	roams            *roamBook
+	checks           checks
+	membersHash      uint64 // see watchMembers
+	membersChangedMs int64
+	clientSeenMs     int64 // last visit of a client
+}
+
+func newRTTBook() *rttBook { return &rttBook{roams: newRoamBook()} }
 
 // maintain runs the maintenance loop.
 func (w *worker) maintain(ctx context.Context) {
@@ -84,13 +100,12 @@ func (m *maintenance) runTick() {
 	m.watchMembers(book)
 	m.keepLane()
 	m.readmit()
-	m.collectRTTs(book)
+	book.echoes, book.planets, book.standbys = rttPerTick, planetsPerTick, standbyPerTick
 	m.visitShards(shards)
-	m.offerRTTs(book)
+	m.offerRoundTrips()
 	if m.now-m.cleanedMs > gatherCleaning {
 		m.cleanedMs = m.now
 		m.root.groups.Expire(m.now)
-		m.forgetExpected()
 		m.forgetContacts()
 	}
 	if m.now-m.announcedMs > announceEvery {
@@ -132,7 +147,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.add(PathsEvicted, s.expire(w.now))
 	w.dropClosed(s)
 	w.rerouted(s, route)
-	if w.now-s.heard.Load() > sessionExpiry || w.addressTaken(s) {
+	if s.endProbes(w.now) || w.now-s.heard.Load() > sessionExpiry || w.addressTaken(s) {
 		w.endSession(s)
 		return
 	}
@@ -156,10 +171,12 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.reopenNAT(s)
 	w.keepStandbyOpen(s)
 	w.askStandby(s, book)
-	w.measure(s, book)
-	w.askProbe(s, book)
+	w.refreshRoundTrip(s, book)
 	w.updatePlanet(s, book)
 	w.consider(s)
+	if w.now-book.membersChangedMs < followMembersFor {
+		s.considerSoon(w.now)
+	}
 }
 
 func (w *worker) endSession(s *session) {

@@ -1,11 +1,10 @@
 package packetpath
 
 import (
-	"cmp"
-	"maps"
-	"net/netip"
+	"encoding/binary"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
@@ -14,183 +13,325 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// This member measures round trips with the ECHOs that it sends anyway, to confirm paths and to keep them open. Other peers get an extra
-// ECHO now and then. The maintenance loop collects the samples by network area, and proposes the values that changed to the log.
+// The member of a new peer has it measured by all members that might be better, together. Each probe yields one sample:
+//
+//	member                       rival                      peer
+//	  ├── probe ──────────────────►│ expects the peer
+//	  │◄────────────────── ready ──┤
+//	  ├── RENDEZVOUS: the root is at the rival ────────────►│
+//	  │                            │◄──────────────── ECHO ──┤ it opens the NAT
+//	  │                            ├── ECHO, hops 1 ────────►│
+//	  │◄───────────────── sample ──┤◄────────────────── OK ──┤
+//
+// The handoff manager runs the measurements, and keeps each result with the session, where it decides all further moves. This file has
+// its part. measure_probe.go has that of the rival, and measure_log.go writes the results to the log for other members.
 const (
-	rttQueue     = 4096           // samples that wait for the maintenance loop
-	rttAreas     = 32_768         // areas in the book; a new one replaces one with old samples
-	rttEvery     = 600_000        // ms without an ECHO after which a peer gets one
-	rttPerTick   = 10             // extra ECHOs per tick of the maintenance loop: 100 a second
-	rttOffer     = 10_000         // ms between two proposals to the log
-	rttBatch     = 200            // rows in one proposal
-	rttLeast     = 3              // samples of an area before it gets a row
-	rttLeastWide = 8              // the same for a wide area
-	rttTooLong   = 10_000         // ms: a longer round trip means that the client was asleep
-	rttGain      = 8              // the weight of a new sample is 1/8
-	rttNewsLeast = 5_000          // µs: the log ignores smaller changes
-	rttFading    = 24 * 3_600_000 // ms without a sample after which the old samples are discarded
+	// probeGap is the time between two probes by one member, in ms. Clients answer one ECHO in 166 ms on each path, and drop others.
+	probeGap = 300
+	// serialProbeGap is the time between any two probes of a client before 1.6, which answers one ECHO a second from all members together.
+	serialProbeGap = 1_500
+
+	// The budget of a member, in probes that it starts. A probe costs four packets with the peer.
+	probeRate          = 750 // per second
+	probeBurst         = 18_000
+	measurementsAtOnce = 256
+
+	sampleQueue   = measurementsAtOnce * 16
+	longestSample = 10_000 // ms: a longer round trip means that the client was asleep
+	rowsArrive    = 15     // s after a handoff within which the measurement that caused it is in the log
+	guessAbove    = 100    // ms: a peer that is nearer to its member waits for its measurement, however long that takes
+
+	// MeasuringLevel is the first feature level whose members report their samples to the member that asked.
+	MeasuringLevel = 6
 )
 
-// rttSample is one round trip.
-type rttSample struct {
-	addr netip.Addr
-	ms   int64
+// measuring is the part of a session that only measured peers need.
+type measuring struct {
+	results [2]atomic.Pointer[measurement] // by family; only the handoff manager writes them
+	probed  atomic.Pointer[probedPeer]     // nil: this member does not probe the peer for another one
 }
 
-// measured records the round trip of an ECHO.
-func (w *worker) measured(addr netip.Addr, ms int64) {
+func (s *session) measuringOrNew() *measuring {
+	if s.measuring.Load() == nil {
+		s.measuring.CompareAndSwap(nil, &measuring{})
+	}
+	return s.measuring.Load()
+}
+
+// measurement returns the last measurement of a family, or nil. The peer may have had another address then.
+func (s *session) measurement(v6 bool) *measurement {
+	if m := s.measuring.Load(); m != nil {
+		return m.results[index(v6)].Load()
+	}
+	return nil
+}
+
+func (p *path) area() geo.Area {
+	near, _ := geo.Areas(p.addr.Addr())
+	return near
+}
+
+// measures reports whether this member can measure a peer.
+func (r *Root) measures(state *fsm.State, s *session) bool {
+	return r.roundTrips != nil && r.hints != nil && state.Settings.Steering.Measured && s.answersEcho()
+}
+
+// situationOf describes a peer of this member on a path. It returns false if the peer cannot be measured now. The rivals are valid until
+// the next call.
+func (w *worker) situationOf(state *fsm.State, s *session, p *steer.Peer, at *path) (situation, bool) {
+	r, settings := w.root, &state.Settings.Steering
+	if at == nil || at.tcp || at.rtt.Load() == 0 || !r.measures(state, s) || drains(state, r.member) {
+		return situation{}, false
+	}
+	now := situation{
+		now: p.Now, area: at.area(), member: uint16(r.member), rttMs: at.rtt.Load(), lifetime: uint32(settings.RTTAge.Seconds() / 2),
+	}
+	if !settings.Probes {
+		return now, true
+	}
+	// The last sample may be a spike, which must not add rivals.
+	rtt := time.Duration(now.rttMs) * time.Millisecond
+	if m := s.measurement(p.V6); m != nil && m.area == now.area {
+		if own, _ := rowOf(m.rows, now.member); own.N > 0 {
+			rtt = time.Duration(own.Micros) * time.Microsecond
+		}
+	}
+	w.rivals = r.rulesOf(state).table.Rivals(w.rivals[:0], p, rtt)
+	now.rivals = w.rivals
+	return now, true
+}
+
+// needsMeasurement reports whether the handoff manager should measure a peer of this member.
+func (w *worker) needsMeasurement(state *fsm.State, s *session, words *table.Words, v6 bool) bool {
+	var p steer.Peer
+	steerPeer(&p, state, s.id.Address, words, v6)
+	m := s.measurement(v6)
+	if m != nil && m.failures > 0 {
+		s.considerSoon(w.now) // the first retries are less than a minute apart
+	}
+	now, ok := w.situationOf(state, s, &p, s.family(v6).Load())
+	return ok && m.isDue(&now)
+}
+
+// measurementRun is a measurement in progress.
+type measurementRun struct {
+	s      *session
+	at     *path
+	series []probeSeries // ascending by member
+	nextMs int64         // of the next step
+}
+
+// measureIfDue starts a measurement of a peer of this member, or adopts one from the log. It reports whether the budget is spent and the
+// peer should be moved by a guess meanwhile.
+func (c *handoffManager) measureIfDue(state *fsm.State, s *session, rec *table.Record, v6 bool) (guess bool) {
+	w, key := c.w, peerFamily{s.id.Address, v6}
+	var p steer.Peer
+	steerRecord(&p, state, rec, v6)
+	at, held := s.family(v6).Load(), s.measurement(v6)
+	now, ok := w.situationOf(state, s, &p, at)
+	if !ok || c.runs[key] != nil || !held.isDue(&now) {
+		return false
+	}
+	// A peer that was just sent here has been measured, so its rows are in the log or on their way. Rows that would send it on are those
+	// of another peer.
+	justMoved := p.Pushed != 0 && p.Now < p.Pushed+rowsArrive
+	logged := adoptRows(state.RTTs.Of(now.area), held, &now)
+	if justMoved && logged != nil && !gainsEnough(c.explain(state, &p, logged)) {
+		c.adopt(state, s, &p, &measurement{area: now.area, rows: logged})
+		return false
+	}
+	if justMoved || len(c.runs) >= measurementsAtOnce {
+		s.considerSoon(w.now)
+		return false
+	}
+	members := append(slices.Clone(now.rivals), now.member)
+	if !c.probeBudget.Take(w.now, probesEach*len(members), probeRate, probeBurst) {
+		if logged != nil {
+			c.adopt(state, s, &p, &measurement{area: now.area, rows: logged})
+			return false
+		}
+		w.inc(MeasurementsPostponed)
+		return held == nil && rec.Handoff.At == 0 && now.rttMs > guessAbove
+	}
+	slices.Sort(members)
+	run := &measurementRun{s: s, at: at, nextMs: at.echoed.Load() + probeGap}
+	for _, member := range members {
+		run.series = append(run.series, probeSeries{member: member})
+	}
+	c.runs[key] = run
+	s.marks.set(measuredMark(v6), true)
+	return false
+}
+
+// adopt keeps rows of the log as the measurement of a peer.
+func (c *handoffManager) adopt(state *fsm.State, s *session, p *steer.Peer, m *measurement) {
+	c.w.inc(MeasurementsAdopted)
+	c.keep(state, s, p, m)
+}
+
+// explain returns what steering would decide if these rows were the measurement of the peer.
+func (c *handoffManager) explain(state *fsm.State, p *steer.Peer, rows []geo.RTT) steer.Explanation {
+	measured := *p
+	Measurement{Decides: true, RTT: rows}.applyTo(&measured)
+	return c.w.root.rulesOf(state).table.Explain(&measured)
+}
+
+func gainsEnough(x steer.Explanation) bool { return x.Gain >= x.Need.Total }
+
+func measuredMark(v6 bool) mark {
+	if v6 {
+		return markMeasured6
+	}
+	return markMeasured4
+}
+
+// advanceMeasurements adds the samples that have arrived, and runs the steps that are due.
+func (c *handoffManager) advanceMeasurements(state *fsm.State) {
+	w := c.w
+	for range len(w.root.samples) { // no other goroutine receives from it
+		if sample := <-w.root.samples; c.runs[sample.peerFamily] != nil {
+			c.runs[sample.peerFamily].add(sample)
+		}
+	}
+	for key, run := range c.runs {
+		isRunning := func(s probeSeries) bool { return !s.isOver(w.now) }
+		switch {
+		case w.now < run.nextMs:
+		case !w.attachedHere(run.s, key.v6) || run.s.leaves(run.at, w.now):
+			c.endRun(key)
+		case slices.ContainsFunc(run.series, isRunning):
+			c.sendProbes(run)
+		default:
+			c.endRun(key)
+			c.finish(state, run)
+		}
+	}
+}
+
+func (run *measurementRun) add(sample rttSample) {
+	for i := range run.series {
+		if series := &run.series[i]; series.member == uint16(sample.member) {
+			series.add(sample.ms)
+		}
+	}
+}
+
+func (c *handoffManager) endRun(key peerFamily) {
+	c.runs[key].s.marks.set(measuredMark(key.v6), false)
+	delete(c.runs, key)
+}
+
+// sendProbes starts the probes that are due.
+func (c *handoffManager) sendProbes(run *measurementRun) {
+	w := c.w
+	run.nextMs = w.now + probeGap
+	for i := range run.series {
+		series := &run.series[i]
+		if !series.wantsProbe(w.now) {
+			continue
+		}
+		series.probes++
+		series.lastMs = w.now
+		isPaid := series.probes <= probesEach || c.probeBudget.Take(w.now, 1, probeRate, probeBurst)
+		switch member := table.MemberID(series.member); {
+		case !isPaid:
+		case member == w.root.member:
+			w.echoAsRelayed(run.s, run.at)
+			w.inc(RTTEchoes)
+		default:
+			w.notifyAbout(member, kindProbe, run.s.familyOf(run.at))
+			w.inc(ProbesAsked)
+		}
+		if run.s.protocol() < echoUngated {
+			run.nextMs = w.now + serialProbeGap
+			return
+		}
+	}
+}
+
+// finish keeps the result of a measurement, and has the peer considered for a move.
+func (c *handoffManager) finish(state *fsm.State, run *measurementRun) {
+	w, s := c.w, run.s
+	m := &measurement{area: run.at.area(), rows: make([]geo.RTT, len(run.series))}
+	for i, series := range run.series {
+		m.rows[i] = series.row()
+		m.rows[i].Member, m.rows[i].At = series.member, state.Seconds()
+		if series.member == uint16(w.root.member) {
+			w.logRoundTrip(run.at.addr.Addr(), &series.tally)
+		}
+	}
+	var rec table.Record
+	if !state.PeerKeyless(s.id.Address, &rec) {
+		return
+	}
+	var p steer.Peer
+	steerRecord(&p, state, &rec, s.familyOf(run.at).v6)
+	c.keep(state, s, &p, m)
+	w.inc(Measurements)
+	if m.failures > 0 {
+		w.inc(MeasurementsFailed)
+	}
+	c.waitFor(s)
+}
+
+// keep stores a new measurement with the session. It counts as a failure if a member is missing, or if only its deviation prevents a move.
+func (c *handoffManager) keep(state *fsm.State, s *session, p *steer.Peer, m *measurement) {
+	x := c.explain(state, p, m.rows)
+	isInconclusive := x.Gain > x.Need.Margin && !gainsEnough(x) && x.Need.Deviation > x.Need.Margin
+	if isInconclusive || !m.isComplete() {
+		m.failures = 1
+		if previous := s.measurement(p.V6); previous != nil && previous.area == m.area {
+			m.failures += previous.failures
+		}
+		s.considerSoon(c.w.now)
+	}
+	s.measuringOrNew().results[index(p.V6)].Store(m)
+	s.askStandbySoon(c.w.now) // the rows in the log choose the standby
+}
+
+// rttSample is one round trip between a member and a peer that is being measured.
+type rttSample struct {
+	peerFamily
+	member table.MemberID
+	ms     int64
+}
+
+// measured takes the round trip of any ECHO of this member.
+func (w *worker) measured(s *session, at *path, ms int64) {
+	w.inc(RTTSamples)
+	w.queueSample(s, rttSample{s.familyOf(at), w.root.member, ms})
+}
+
+// sampleFromMember handles a message of kindSample.
+func (w *worker) sampleFromMember(from table.MemberID, b []byte) {
+	if len(b) < vl1.AddressLen+3 {
+		return
+	}
+	f := peerFamily{vl1.AddressFrom(b), b[vl1.AddressLen] != 4}
+	if s := w.root.sessions.get(f.peer); s != nil {
+		w.queueSample(s, rttSample{f, from, int64(binary.BigEndian.Uint16(b[vl1.AddressLen+1:]))})
+	}
+}
+
+// queueSample passes a sample to the handoff manager, if that is measuring the peer.
+func (w *worker) queueSample(s *session, sample rttSample) {
+	if !s.marks.has(measuredMark(sample.v6)) || sample.ms > longestSample {
+		return
+	}
 	select {
-	case w.root.samples <- rttSample{addr, ms}:
-		w.inc(RTTSamples)
+	case w.root.samples <- sample:
 	default:
 		w.inc(RTTSamplesDropped)
 	}
 }
 
-// rttBook holds the round trips by area, and the budgets of one tick. The maintenance loop owns it.
-type rttBook struct {
-	areas    map[geo.Area]*rttEntry
-	offered  int64            // ms
-	echoes   int              // ECHOs that may be sent in this tick
-	probes   int              // probes that may be requested in this tick
-	planets  int              // planets that may be sent without a HELLO in this tick
-	standbys int              // messages to standbys that may be sent in this tick
-	probed   map[probed]int64 // ms
+const (
+	rttEvery   = 600_000 // ms without an ECHO after which a peer gets one
+	rttPerTick = 10      // such ECHOs per tick of the maintenance loop: 100 a second
+)
 
-	roams            *roamBook
-	checks           checks
-	membersHash      uint64 // see watchMembers
-	membersChangedMs int64
-	clientSeenMs     int64 // last visit of a client
-}
-
-// rttEntry is the smoothed round trip of one area, computed as in TCP.
-type rttEntry struct {
-	rtt, dev int64 // µs
-	n        int64 // samples; old ones count less
-	at       int64 // ms, of the last
-}
-
-func newRTTBook() *rttBook {
-	return &rttBook{areas: map[geo.Area]*rttEntry{}, probed: map[probed]int64{}, roams: newRoamBook()}
-}
-
-// add adds a sample to the near and the wide area of its address.
-func (b *rttBook) add(s rttSample, now int64) {
-	if s.ms > rttTooLong {
-		return
-	}
-	near, wide := geo.Areas(s.addr)
-	b.entry(near, now).add(s.ms*1000, now)
-	b.entry(wide, now).add(s.ms*1000, now)
-}
-
-func (b *rttBook) entry(a geo.Area, now int64) *rttEntry {
-	e := b.areas[a]
-	if e == nil {
-		if len(b.areas) >= rttAreas {
-			b.evict()
-		}
-		e = &rttEntry{at: now}
-		b.areas[a] = e
-	}
-	return e
-}
-
-// evict removes the oldest of 16 random entries.
-func (b *rttBook) evict() {
-	var oldest geo.Area
-	at, looked := int64(0), 0
-	for a, e := range b.areas {
-		if looked == 0 || e.at < at {
-			oldest, at = a, e.at
-		}
-		if looked++; looked == 16 {
-			break
-		}
-	}
-	delete(b.areas, oldest)
-}
-
-func (e *rttEntry) add(rtt, now int64) {
-	if now-e.at > rttFading {
-		e.n = min(e.n, 1)
-	}
-	e.n, e.at = min(e.n+1, 65_535), now
-	if e.n == 1 {
-		e.rtt, e.dev = rtt, rtt/4
-		return
-	}
-	gain := min(e.n, rttGain)
-	off := rtt - e.rtt
-	e.rtt += off / gain
-	e.dev += (max(off, -off) - e.dev) / gain
-}
-
-// news reports whether an entry should replace the row in the log. It should if the round trip changed by a fifth and by 5 ms, if the
-// deviation doubled or fell to a quarter, or if the row has reached half its lifetime.
-func (e *rttEntry) news(r *geo.RTT, ageSeconds, now uint32) bool {
-	off := e.rtt - int64(r.Micros)
-	off = max(off, -off)
-	dev, had := max(e.dev, rttNewsLeast/3), max(int64(r.Dev), rttNewsLeast/3)
-	return off > max(rttNewsLeast, int64(r.Micros)/5) || dev > 2*had || 4*dev < had || now-r.At > ageSeconds/2
-}
-
-// collectRTTs moves the samples of all workers into the book.
-func (w *worker) collectRTTs(b *rttBook) {
-	b.echoes, b.probes, b.planets, b.standbys = rttPerTick, probePerTick, planetsPerTick, standbyPerTick
-	for range len(w.root.samples) {
-		b.add(<-w.root.samples, w.now)
-	}
-}
-
-// offerRTTs proposes changed rows now and then. A row that does not reach the log is proposed again.
-func (w *worker) offerRTTs(b *rttBook) {
-	r := w.root
-	if r.roundTrips == nil || w.now-b.offered < rttOffer {
-		return
-	}
-	b.offered = w.now
-	state := r.view.State()
-	if len(state.Members) < 2 {
-		return // steering has no choice
-	}
-	age, now := uint32(state.Settings.Steering.RTTAge.Seconds()), state.Seconds()
-	var rows []fsm.RoundTrip
-	for a, e := range b.areas {
-		least := int64(rttLeast)
-		if a.Wide() {
-			least = rttLeastWide
-		}
-		if e.n < least || w.now-e.at > int64(age)*500 {
-			continue
-		}
-		if held, ok := rowOf(state, a, r.member); ok && !e.news(&held, age, now) {
-			continue
-		}
-		if rows = append(rows, fsm.RoundTrip{Area: a, Micros: uint32(e.rtt), Dev: uint32(e.dev), N: uint16(e.n)}); len(rows) == rttBatch {
-			break // maps have a random order, so the others get their turn
-		}
-	}
-	if len(rows) == 0 {
-		return
-	}
-	slices.SortFunc(rows, func(a, b fsm.RoundTrip) int { return cmp.Compare(a.Area, b.Area) })
-	r.roundTrips(rows)
-}
-
-func rowOf(state *fsm.State, a geo.Area, member table.MemberID) (geo.RTT, bool) {
-	rows := state.RTTs.Of(a)
-	i, ok := slices.BinarySearchFunc(rows, uint16(member), func(r geo.RTT, m uint16) int { return cmp.Compare(r.Member, m) })
-	if !ok {
-		return geo.RTT{}, false
-	}
-	return rows[i], true
-}
-
-// measure sends an ECHO to a peer that has had none for long. The peer must not learn a path from it, because another member may serve the
-// peer.
-func (w *worker) measure(s *session, b *rttBook) {
+// refreshRoundTrip sends an ECHO to a peer that has had none for long, so that a change of its route shows.
+func (w *worker) refreshRoundTrip(s *session, b *rttBook) {
 	if b.echoes == 0 || !w.root.view.State().Settings.Steering.Measured {
 		return
 	}
@@ -199,7 +340,7 @@ func (w *worker) measure(s *session, b *rttBook) {
 		return
 	}
 	b.echoes--
-	w.echoAsRelayed(s, at)
+	w.echoAsRelayed(s, at) // another member may serve the peer
 	w.inc(RTTEchoes)
 }
 
@@ -212,170 +353,45 @@ func (w *worker) echoAsRelayed(s *session, at *path) {
 	at.echoID.Store(w.seal(at.origin, s, p))
 }
 
-// Another member measures a peer if the known round trips do not show which member is better (see [steer.Table.Probe]):
-//
-//	member                     candidate                  peer
-//	  ├── probe ────────────────►│ expects the peer
-//	  │◄──────────────── ready ──┤
-//	  ├── RENDEZVOUS: the root is at the candidate ────►│
-//	  │                          │◄───────────────── ECHO ─┤  it opens the NAT
-//	  │                          ├── ECHO, hops 1 ────────►│  three times, one after the other
-//	  │                          │◄─────────────────── OK ─┤
-//
-// The candidate does not answer the ECHO of the peer, and sends its own with hops 1. So the peer learns no path, and stays attached where it is.
-// There is one probe at a time for an area and a candidate, and only now and then.
-const (
-	probeEvery     = 600_000 // ms between two probes of one area by one member
-	probePeerEvery = 60_000  // ms between two probes of one peer
-	probePerTick   = 2       // started per tick of the maintenance loop: 20 a second
-	probeMemory    = 32_768  // pairs of area and member that are remembered
-	probesAtOnce   = 64      // peers that this member expects at a time
-	probeTime      = 5_000   // ms for which it expects a peer
-	probeSamples   = rttLeast
-	probeEchoes    = 2 * probeSamples // most ECHOs to one peer
-)
-
-// probed is an area and the member that measured it.
-type probed struct {
-	area   geo.Area
-	member table.MemberID
+// Measurement is what the member of a peer knows beyond the log, for one address family.
+type Measurement struct {
+	// Decides is set if only RTT can move the peer. Otherwise the log's rows and positions can.
+	Decides bool      `json:"decides"`
+	RTT     []geo.RTT `json:"rtt"` // ascending by member; empty: the peer has not been measured at its address
+	Running bool      `json:"running"`
+	// RetryAt is when a measurement that failed is repeated, in seconds of the log; 0: none has failed.
+	RetryAt uint32 `json:"retry_at"`
 }
 
-// expected is a peer that this member measures for another member. The [Receiver] copies the map of them for each change, so workers read
-// it without a lock.
-type expected struct {
-	until  int64 // ms
-	sent   atomic.Int64
-	id     atomic.Uint64 // of the last ECHO
-	left   atomic.Int32  // samples still needed
-	echoes atomic.Int32  // ECHOs that may still be sent
+// Measurement returns the measurement of a peer of this member. Any goroutine may call it.
+func (r *Root) Measurement(peer vl1.Address, v6 bool) Measurement {
+	s := r.sessions.get(peer)
+	if s == nil {
+		return Measurement{}
+	}
+	return r.measurementOf(r.view.State(), s, v6)
 }
 
-// askProbe requests a probe of a peer by another member, if the result could change a decision.
-func (w *worker) askProbe(s *session, b *rttBook) {
-	r := w.root
-	state := r.view.State()
-	if rules := &state.Settings.Steering; b.probes == 0 || r.link == nil || !rules.Probes || !rules.Measured || state.RTTs.Len() == 0 || s.asked.since(w.now) < probePeerEvery {
-		return
+func (r *Root) measurementOf(state *fsm.State, s *session, v6 bool) Measurement {
+	at := s.family(v6).Load()
+	if at == nil || !r.measures(state, s) || !r.rulesOf(state).allProbe {
+		return Measurement{}
 	}
-	at := s.route(w.now)
-	var rec table.Record
-	if at == nil || at.tcp || w.now-at.heard.Load() > stillHeard || !s.answersEcho() || !state.PeerKeyless(s.id.Address, &rec) {
-		return
-	}
-	v6 := !at.addr.Addr().Is4()
-	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
-		return
-	}
-	s.asked.set(w.now)
-	var p steer.Peer
-	steerRecord(&p, state, &rec, v6)
-	candidate := table.MemberID(r.rulesOf(state).table.Probe(&p))
-	if candidate == 0 || candidate == r.member {
-		return
-	}
-	near, _ := geo.Areas(at.addr.Addr())
-	key := probed{near, candidate}
-	if last, ok := b.probed[key]; ok && w.now-last < probeEvery {
-		return
-	}
-	if len(b.probed) >= probeMemory {
-		clear(b.probed) // some areas are probed once more
-	}
-	b.probed[key] = w.now
-	b.probes--
-	w.notifyAbout(candidate, kindProbe, s.familyOf(at))
-	w.inc(ProbesAsked)
-}
-
-// probeForMember prepares to measure a peer of another member.
-func (w *worker) probeForMember(from table.MemberID, f peerFamily) {
-	r := w.root
-	next := map[vl1.Address]*expected{}
-	if held := r.expected.Load(); held != nil {
-		maps.Copy(next, *held)
-	}
-	maps.DeleteFunc(next, func(_ vl1.Address, e *expected) bool { return e.until < w.now })
-	if len(next) >= probesAtOnce {
-		return
-	}
-	e := &expected{until: w.now + probeTime}
-	e.left.Store(probeSamples)
-	e.echoes.Store(probeEchoes)
-	next[f.peer] = e
-	r.expected.Store(&next)
-	w.notifyAbout(from, kindProbeReady, f)
-}
-
-// readyAtMember sends the peer to the member that is ready to measure it.
-func (w *worker) readyAtMember(from table.MemberID, f peerFamily) {
-	s, at := w.pathOf(f)
-	if at == nil {
-		return
-	}
-	if where, ok := endpointFor(w.root.view.State(), from, f.v6, w.root.arrivedBy(at)); ok {
-		w.rendezvous(s, at, w.root.self.Address, where)
-		w.inc(ProbesSent)
-	}
-}
-
-// probing handles an authentic packet of a peer that this member measures, and reports whether the packet belongs to the measurement. A
-// HELLO does not: it means that the peer wants to stay.
-func (w *worker) probing(s *session, p vl1.Packet, from origin) bool {
-	all := w.root.expected.Load()
-	if all == nil || p.Hops() != 0 {
-		return false
-	}
-	e := (*all)[s.id.Address]
-	if e == nil || w.now > e.until || s.bestFor(from.addr.Addr()).Load() != nil {
-		return false
-	}
-	switch p.Verb() {
-	case vl1.VerbEcho:
-		if sb := s.standby.Load(); sb != nil {
-			w.standbyPacket(s, sb, p, from) // the same ECHO may open the NAT for the standby
-		}
-		if e.id.Load() == 0 && e.left.Load() > 0 { // the peer sends it from all of its sockets
-			w.probe(s, e, from)
-		}
-		return true
-	case vl1.VerbOK:
-		inRe, id, _, err := vl1.DecodeOK(p)
-		if err != nil || inRe != vl1.VerbEcho || id == 0 || !e.id.CompareAndSwap(id, 0) {
-			return false
-		}
-		w.measured(from.addr.Addr(), max(1, w.now-e.sent.Load()))
-		if e.left.Add(-1) > 0 {
-			w.probe(s, e, from)
-		} else {
-			w.inc(ProbesDone)
-		}
-		return true
-	}
-	return false
-}
-
-// probe sends an ECHO from which the peer does not learn a path.
-func (w *worker) probe(s *session, e *expected, to origin) {
-	if e.echoes.Add(-1) < 0 {
-		return
-	}
-	p := w.packet(s.id.Address, vl1.VerbEcho)
-	p.SetHops(1)
-	e.sent.Store(w.now)
-	e.id.Store(w.seal(to, s, p))
-}
-
-// forgetExpected removes the map when all probes are over, so that workers skip the lookup.
-func (w *worker) forgetExpected() {
-	all := w.root.expected.Load()
-	if all == nil {
-		return
-	}
-	for _, e := range *all {
-		if w.now <= e.until {
-			return
+	out := Measurement{Running: s.marks.has(measuredMark(v6))}
+	if m := s.measurement(v6); m != nil && m.area == at.area() {
+		out.RTT = m.rows
+		if own, _ := rowOf(m.rows, uint16(r.member)); m.failures > 0 {
+			out.RetryAt = own.At + m.retryAfter()
 		}
 	}
-	w.root.expected.CompareAndSwap(all, nil) // fails if another probe has replaced the set meanwhile
+	// A drain cannot wait, so it uses the log unless other members have measured the peer.
+	out.Decides = !drains(state, r.member) || len(out.RTT) > 1
+	return out
+}
+
+// applyTo replaces the log's rows of a peer, if the measurement decides.
+func (m Measurement) applyTo(p *steer.Peer) {
+	if m.Decides {
+		p.Probed, p.RTT, p.Wide = true, m.RTT, nil
+	}
 }

@@ -4,43 +4,102 @@ import (
 	"net/netip"
 	"testing"
 
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
-// TestRTTBook: the estimate follows the samples and stays within their range, and the book has a limited size.
-func TestRTTBook(t *testing.T) {
-	b := newRTTBook()
-	at := netip.MustParseAddr("192.0.2.1")
-	near, wide := geo.Areas(at)
-	now := int64(1e9)
-	for i := range 100 {
-		b.add(rttSample{at, 80 + int64(i%5)}, now)
-		now += 25_000
+// measuringWorker returns a worker of a member that can measure peers, but has no sockets.
+func (s *steered) measuringWorker(member int) *worker {
+	w := s.worker()
+	w.root.member, w.root.hints, w.root.roundTrips = table.MemberID(member), make(chan *session), func([]fsm.RoundTrip) {}
+	w.now = s.now
+	return w
+}
+
+// sessionAt returns the session of a current client with a confirmed path.
+func sessionAt(a vl1.Address, from netip.AddrPort, rttMs, now int64) *session {
+	s := &session{id: vl1.Identity{Address: a}}
+	s.version.Store(packVersion(12, 1, 14, 1))
+	at, _ := s.heardFrom(origin{addr: from}, 1, now)
+	at.echoed.Store(now - rttMs)
+	at.echoID.Store(1)
+	s.confirm(at.origin, 1, now)
+	return s
+}
+
+// crowded returns the handoff manager of the first of six members, and the record of a peer of it that is near the second.
+func crowded(t *testing.T) (*steered, *handoffManager, *table.Record) {
+	s := newSteered(t)
+	for id := 1; id <= 6; id++ {
+		s.join(id)
+		s.up(id, spots(id))
 	}
-	e := b.areas[near]
-	if e.rtt < 80_000 || e.rtt > 84_000 || e.dev < 500 || e.dev > 3_000 || e.n != 100 || *e != *b.areas[wide] {
-		t.Errorf("%+v, wide %+v", e, b.areas[wide])
+	s.publish(6, 1000)
+	s.peer(5, 1, 1, spots(2), 1)
+	var rec table.Record
+	s.fsm.View().Peer(5, &rec)
+	return s, &handoffManager{w: s.measuringWorker(1), runs: map[peerFamily]*measurementRun{}}, &rec
+}
+
+// New peers arrive for a minute, much faster than the budget allows.
+func TestProbesKeepTheirBudget(t *testing.T) {
+	s, c, rec := crowded(t)
+	state, probes := s.fsm.View().State(), 0
+	for range 60_000 {
+		c.w.now++
+		c.measureIfDue(state, sessionAt(5, rec.V4, 200, c.w.now), rec, false)
+		for key, run := range c.runs {
+			probes += probesEach * len(run.series)
+			c.endRun(key)
+		}
 	}
-	row := geo.RTT{Micros: uint32(e.rtt), Dev: uint32(e.dev), At: 1000}
-	if e.news(&row, 604_800, 1000) || !e.news(&row, 604_800, 400_000) {
-		t.Error("the same is no news, but after half its time it is")
+	if want := probeBurst + 60*probeRate; probes > want || probes < want*99/100 {
+		t.Errorf("%d probes, want just under %d", probes, want)
 	}
-	for range 20 {
-		b.add(rttSample{at, 200}, now)
+}
+
+func TestPeersBeyondTheBudget(t *testing.T) {
+	s, c, rec := crowded(t)
+	arrive := func(rttMs int64) (peer *session, guess bool) {
+		peer = sessionAt(5, rec.V4, rttMs, c.w.now)
+		return peer, c.measureIfDue(s.fsm.View().State(), peer, rec, false)
 	}
-	if e.rtt < 180_000 || !e.news(&row, 604_800, 1000) {
-		t.Errorf("after a change of the way: %+v", e)
+	c.probeBudget.Take(c.w.now, probeBurst, probeRate, probeBurst)
+	if _, guess := arrive(guessAbove + 1); !guess {
+		t.Error("a distant peer is not moved by its position")
 	}
-	now += rttFading + 1
-	b.add(rttSample{at, 20_000}, now) // the client was asleep
-	b.add(rttSample{at, 20}, now)
-	if e.n != 2 || e.rtt > 120_000 {
-		t.Errorf("after a long silence: %+v", e)
+	if _, guess := arrive(guessAbove); guess {
+		t.Error("a near peer is moved by its position")
 	}
-	for i := range 2 * rttAreas {
-		b.add(rttSample{netip.AddrFrom4([4]byte{10, byte(i >> 8), byte(i), 1}), 1}, now+int64(i))
+	near, _ := geo.Areas(rec.V4.Addr())
+	for id := table.MemberID(1); id <= 6; id++ {
+		s.do(&fsm.RoundTrips{Member: id, Epoch: 1, Rows: []fsm.RoundTrip{{Area: near, N: 3, Micros: 200_000 / uint32(id)}}})
 	}
-	if len(b.areas) > rttAreas {
-		t.Errorf("%d neighbourhoods", len(b.areas))
+	if peer, guess := arrive(200); guess || peer.measurement(false) == nil {
+		t.Error("a peer has not adopted the measurement of its area")
+	}
+	if len(c.runs) > 0 {
+		t.Error("a measurement has begun")
+	}
+}
+
+func TestProbesDoNotAllocate(t *testing.T) {
+	b := newBench(t)
+	s, from := b.w.root.sessionsForTest()[0], b.froms[0]
+	b.join(t, fsm.Changes{{Address: s.id.Address, Key: s.id.Key, HasKey: true, Member: 2, Epoch: 1, V4: from.addr, Planet: 5}})
+	var echoSpace, okSpace [64]byte
+	if n := testing.AllocsPerRun(100, func() {
+		b.w.probeForMember(2, peerFamily{peer: s.id.Address})
+		echo := vl1.NewPacket(echoSpace[:0], 1, b.w.root.self.Address, s.id.Address, vl1.VerbEcho)
+		b.w.budget = len(echo)
+		b.w.probePacket(s, echo, from)
+		f := &s.measuring.Load().probed.Load().families[0]
+		ok := vl1.NewPacket(okSpace[:0], 2, b.w.root.self.Address, s.id.Address, vl1.VerbOK)
+		b.w.probePacket(s, vl1.AppendOKEcho(ok, f.echoes[(f.sent-1)%probesEach].id, nil), from)
+		b.w.flush()
+	}); n != 0 || b.w.n[ProbesDone] < 100 {
+		t.Errorf("%v allocations for each of %d probes", n, b.w.n[ProbesDone])
 	}
 }

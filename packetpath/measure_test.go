@@ -1,7 +1,9 @@
 package packetpath_test
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,7 +20,7 @@ import (
 func measuring(l **lab) func(*packetpath.Options) {
 	return func(o *packetpath.Options) {
 		member := o.Member
-		o.KeepWarm = 25 * time.Second
+		o.KeepWarm, o.Handoffs = 25*time.Second, &lines{}
 		o.RoundTrips = func(rows []fsm.RoundTrip) {
 			self, _ := (*l).fsm.View().State().Member(member)
 			(*l).apply(&fsm.RoundTrips{Member: member, Epoch: self.Epoch, Rows: rows})
@@ -29,7 +31,7 @@ func measuring(l **lab) func(*packetpath.Options) {
 // TestAloneNothingIsTold: a member without others writes no round trips.
 func TestAloneNothingIsTold(t *testing.T) {
 	inCluster(t, 1, func(o *packetpath.Options) {
-		o.KeepWarm = 25 * time.Second
+		o.KeepWarm, o.Handoffs = 25*time.Second, &lines{}
 		o.RoundTrips = func(rows []fsm.RoundTrip) { t.Errorf("%d round trips for the log", len(rows)) }
 	}, func(l *lab) {
 		c := l.client(1, "192.0.2.1:9993").attach()
@@ -42,58 +44,19 @@ func TestAloneNothingIsTold(t *testing.T) {
 	})
 }
 
-// TestRoundTripsAreMeasured has three clients in one area, 80 ms from their member. The member measures that with its ECHO, and writes it
-// to the log once, not once per client.
-func TestRoundTripsAreMeasured(t *testing.T) {
+// inProbingLab runs f with two members of the given feature levels, and a client of the first. The client is 160 ms from its member, and
+// 30 ms from the other one. Steering is off, so it stays.
+func inProbingLab(t *testing.T, levels [2]uint16, f func(*lab, *probedClient)) {
+	t.Helper()
 	var l *lab
-	entries := 0
-	inCluster(t, 2, func(o *packetpath.Options) {
-		measuring(&l)(o)
-		apply := o.RoundTrips
-		o.RoundTrips = func(rows []fsm.RoundTrip) { entries++; apply(rows) }
-	}, func(in *lab) {
+	inCluster(t, 2, measuring(&l), func(in *lab) {
 		l = in
-		l.net.SetFate(func(_, _ netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Delay: 40 * time.Millisecond} })
-		for i := range 3 {
-			c := l.client(i+1, netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), 9993).String())
-			c.attach()
-			for end := time.Now().Add(4 * time.Minute); time.Now().Before(end); {
-				c.next() // answers ECHO
-			}
-		}
-		near, wide := geo.Areas(netip.MustParseAddr("192.0.2.1"))
-		st := l.fsm.View().State()
-		rows := st.RTTs.Of(near)
-		if len(rows) != 1 || rows[0].Member != 1 || rows[0].Micros < 78_000 || rows[0].Micros > 82_000 || rows[0].N < 3 {
-			t.Fatalf("rows %+v", rows)
-		}
-		if rows := st.RTTs.Of(wide); len(rows) != 1 || rows[0].N < 8 {
-			t.Errorf("of the wider neighbourhood %+v", rows)
-		}
-		if n := l.count(packetpath.RTTSamples); n < 12 {
-			t.Errorf("%d samples", n)
-		}
-		if entries > 5 {
-			t.Errorf("the log heard of it %d times", entries)
-		}
-	})
-}
-
-// TestProbe: member 1 measured a peer at 160 ms. By distance, member 2 is near to the peer, so member 1 requests a probe. The log gets the
-// result. The peer gets no answer from member 2, learns no path, and stays attached to member 1.
-func TestProbe(t *testing.T) {
-	var l *lab
-	inCluster(t, 2, func(o *packetpath.Options) { measuring(&l)(o) }, func(in *lab) {
-		l = in
-		far, near := netip.MustParseAddrPort("10.0.0.1:9993"), netip.MustParseAddrPort("10.0.0.2:9993")
+		far, near := l.nodes[0].v4, l.nodes[1].v4
 		l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
-			switch {
-			case from == far || to == far:
+			if from == far || to == far {
 				return udptest.Fate{Delay: 80 * time.Millisecond}
-			case from == near || to == near:
-				return udptest.Fate{Delay: 15 * time.Millisecond}
 			}
-			return udptest.Fate{}
+			return udptest.Fate{Delay: 15 * time.Millisecond}
 		})
 		w := &vl1.World{
 			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
@@ -101,37 +64,86 @@ func TestProbe(t *testing.T) {
 		}
 		w.Sign(l.signs)
 		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
-		ams, nyc := geo.Point{Lat: 52.37, Lon: 4.89}.Unit(), geo.Point{Lat: 40.71, Lon: -74.01}.Unit()
-		for i, at := range []geo.Unit{nyc, ams} {
-			n := l.nodes[i]
-			l.apply(&fsm.MemberUp{ID: n.id, Name: "m", Endpoints: []netip.AddrPort{n.v4, n.v6}, Version: "test", Position: at})
+		for i, n := range l.nodes {
+			l.apply(&fsm.MemberUp{ID: n.id, Name: "m", Endpoints: []netip.AddrPort{n.v4, n.v6}, Version: "test", Feature: levels[i]})
 		}
-		l.apply(&fsm.Set{Key: "steering", Value: "off"})  // the peer must stay
+		l.apply(&fsm.Set{Key: "steering", Value: "off"})
 		l.apply(&fsm.Set{Key: "rescue_rate", Value: "0"}) // without a standby
 		c := &probedClient{client: l.clientAt(0, 1, "10.9.9.9:9993"), near: near}
 		c.hello(nil)
-		c.live(5 * time.Second)
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Identity.Key, HasKey: true, HasPosition: true, Position: ams, Radius: 4}})
-		c.live(4 * time.Minute)
-		synctest.Wait()
+		f(l, c)
+	})
+}
 
-		area, _ := geo.Areas(c.addr.Addr())
-		st := l.fsm.View().State()
-		rows := st.RTTs.Of(area)
-		if len(rows) != 2 || rows[0].Micros < 158_000 || rows[0].Micros > 165_000 || rows[1].Micros < 28_000 || rows[1].Micros > 35_000 || rows[1].N < 3 {
-			t.Errorf("the log has %+v", rows)
+var currentLevels = [2]uint16{packetpath.MeasuringLevel, packetpath.MeasuringLevel}
+
+// loggedRoundTrips returns the log's round trips to the area of the client, in ms.
+func (c *probedClient) loggedRoundTrips() (ms []uint32) {
+	synctest.Wait()
+	area, _ := geo.Areas(c.addr.Addr())
+	for _, row := range c.fsm.View().State().RTTs.Of(area) {
+		ms = append(ms, row.Micros/1000)
+	}
+	return ms
+}
+
+// The other member is nearer than the 166 ms in which a client answers only one ECHO.
+func TestNewPeerIsMeasured(t *testing.T) {
+	inProbingLab(t, currentLevels, func(l *lab, c *probedClient) {
+		c.live(3 * time.Second)
+		if m := l.root.Measurement(c.id.Address, false); !m.Decides || len(m.RTT) != 2 || m.RTT[1].Micros != 30_000 || m.RetryAt != 0 {
+			t.Errorf("its member has %+v", m)
 		}
-		if c.answers != 0 || c.direct != 0 || c.echoes < 3 {
-			t.Errorf("from member 2 came %d answers, %d direct packets, %d ECHO", c.answers, c.direct, c.echoes)
+		c.live(4 * time.Minute)
+		if got := c.loggedRoundTrips(); !slices.Equal(got, []uint32{160, 30}) {
+			t.Errorf("the log has %v ms", got)
 		}
-		if n := c.rendezvous; n != 1 {
-			t.Errorf("%d times sent to member 2", n)
+		if c.answers != 0 || c.direct != 0 || c.echoes != 3 || c.rendezvous != 3 {
+			t.Errorf("%d RENDEZVOUS; from member 2 came %d answers, %d direct packets, %d ECHOs", c.rendezvous, c.answers, c.direct, c.echoes)
 		}
-		if p, ok := l.nodes[1].root.Peer(c.id.Address); ok && len(p.Paths) != 0 {
-			t.Errorf("member 2 has learnt %+v", p.Paths)
+		if p, ok := l.nodes[1].root.Peer(c.id.Address); ok {
+			t.Errorf("member 2 has kept a session: %+v", p)
 		}
-		if got := int(l.nodes[1].root.Stats().Counters[packetpath.ProbesDone]); got != 1 {
-			t.Errorf("%d measured", got)
+	})
+}
+
+func TestNewAddressIsMeasured(t *testing.T) {
+	inProbingLab(t, currentLevels, func(_ *lab, c *probedClient) {
+		c.live(time.Minute)
+		moved := &probedClient{client: c.from("10.8.8.8:9993"), near: c.near}
+		moved.hello(nil)
+		moved.live(4 * time.Second)
+		if got := moved.loggedRoundTrips(); !slices.Equal(got, []uint32{160, 30}) {
+			t.Errorf("the log has %v ms", got)
+		}
+	})
+}
+
+// A member of level 5 gets no samples, so it needs the row in the log, and no peer may wait for samples from it.
+func TestProbesBesideOlderMember(t *testing.T) {
+	inProbingLab(t, [2]uint16{5, packetpath.MeasuringLevel}, func(l *lab, c *probedClient) {
+		c.live(10 * time.Second)
+		if got := c.loggedRoundTrips(); !slices.Equal(got, []uint32{160, 30}) {
+			t.Errorf("the log has %v ms", got)
+		}
+		if m := l.root.Measurement(c.id.Address, false); m.Decides || l.count(packetpath.MeasurementsFailed) != 1 {
+			t.Errorf("a sample has arrived, or the peer waits for one: %+v", m)
+		}
+	})
+}
+
+// The peer's ECHOs come from an address that never answers, as if it were forged.
+func TestProbesDoNotAmplify(t *testing.T) {
+	inProbingLab(t, currentLevels, func(_ *lab, c *probedClient) {
+		victim := &probedClient{client: c.from("10.7.7.7:9993")}
+		c.forged = victim
+		c.live(time.Minute)
+		received := 0
+		for b, _ := victim.datagram(); b != nil; b, _ = victim.datagram() {
+			received += len(b)
+		}
+		if sent := c.rendezvous * vl1.HeaderLen; received == 0 || received > sent {
+			t.Errorf("the address has sent %d bytes, and received %d", sent, received)
 		}
 	})
 }
@@ -142,6 +154,8 @@ type probedClient struct {
 	near                                netip.AddrPort
 	echoes, answers, direct, rendezvous int
 	redirects                           []netip.AddrPort
+	forged                              *probedClient // sends its ECHOs after a RENDEZVOUS; nil: the client itself
+	nearEchoed                          time.Time     // when it last answered an ECHO from near
 }
 
 // live handles packets for a while.
@@ -164,6 +178,12 @@ func (c *probedClient) live(d time.Duration) {
 		}
 		switch p.Verb() {
 		case vl1.VerbEcho:
+			if from == c.near {
+				if time.Since(c.nearEchoed) < time.Second/6 {
+					continue
+				}
+				c.nearEchoed = time.Now()
+			}
 			c.sendTo(from, vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()))
 		case vl1.VerbHello:
 			c.sendTo(from, vl1.AppendOKHello(c.packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
@@ -173,7 +193,7 @@ func (c *probedClient) live(d time.Duration) {
 				c.Fatalf("RENDEZVOUS with %v at %v, %v", r.Peer, r.Endpoint, err)
 			}
 			c.rendezvous++
-			c.sendTo(r.Endpoint, c.packet(vl1.VerbEcho))
+			cmp.Or(c.forged, c).sendTo(r.Endpoint, c.packet(vl1.VerbEcho))
 		case vl1.VerbPushDirectPaths:
 			c.redirects = append(c.redirects, c.push(p))
 		}

@@ -260,7 +260,7 @@ type LinkSender interface {
 //	gathered   asker 5 | packet ID 8 | group 18 | total 4 | members, 5 each
 //	claim      peer 5 | family: this member hears your peer; release it if you do not
 //	release    peer 5 | family: the answer to claim and kept
-//	probe      peer 5 | family: measure this peer, which will contact you (measure.go)
+//	probe      peer 5 | family: probe this peer once; it will contact you (measure.go)
 //	ready      peer 5 | family: the answer to probe
 //	arrived    peer 5 | family: the peer that you sent is here
 //	kept       peer 5 | family: your peer keeps a path to this member; release it if it keeps none to you
@@ -274,6 +274,7 @@ type LinkSender interface {
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
 //	retest     peer 5 | family: a partner of your peer, or another root, has lost a path; reset your peer
 //	predict    see [nat.Message]
+//	sample     peer 5 | family | round trip in ms 2: the result of a probe; from feature level 6 on
 const (
 	kindIntroduce  byte = 1
 	kindLike       byte = 2
@@ -296,6 +297,7 @@ const (
 	kindCheck        byte = 18
 	kindRetest       byte = 19
 	kindPredict      byte = 20
+	kindSample       byte = 30
 )
 
 // Flags of kindIntroduce.
@@ -413,6 +415,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.partnersFromMember(body)
 	case kindPredict:
 		w.predictionFromMember(body)
+	case kindSample:
+		w.sampleFromMember(member, body)
 	case kindUpstream:
 		if u := w.root.upstream.Load(); u != nil {
 			(*u).FromMember(member, body)

@@ -46,7 +46,7 @@ type Options struct {
 	Hashing  func()        // called before each memory-hard hash, which may take a while
 	KeepWarm time.Duration // silence after which an ECHO keeps the path to a peer open; 0: never
 	AES      bool          // encrypt with AES-GMAC-SIV for clients that allow it; it is always accepted
-	// RoundTrips takes measured round trips for the log. It must not block, and may drop them.
+	// RoundTrips takes measured round trips for the log. It must not block, and may drop them. nil: this member starts no measurements.
 	RoundTrips func([]fsm.RoundTrip)
 	Moons      []Moon         // sent to clients that have an older version
 	TCP        TCP            // clients whose UDP is blocked; nil: none. [Root.Run] closes it
@@ -114,8 +114,7 @@ type Root struct {
 	started   time.Time
 	startedMS int64
 
-	rules     atomic.Pointer[rules]                     // see rulesOf
-	expected  atomic.Pointer[map[vl1.Address]*expected] // peers that this member measures for others; nil: none so far
+	rules     atomic.Pointer[rules] // see rulesOf
 	sessions  *sessionTable
 	prepared  atomic.Pointer[sessionTable] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
 	queues    queues
@@ -131,7 +130,9 @@ type Root struct {
 
 	counting sync.Mutex // guards counters: the slice, not its elements
 	counters []*counters
-	samples  chan rttSample
+
+	samples chan rttSample   // to the handoff manager
+	rows    chan measuredRow // to the maintenance loop
 
 	assembling sync.Mutex // guards assembler
 	assembler  *vl1.Assembler
@@ -147,7 +148,8 @@ func New(o Options) *Root {
 		started: now, startedMS: now.UnixMilli(),
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
-		samples:   make(chan rttSample, rttQueue),
+		samples:   make(chan rttSample, sampleQueue),
+		rows:      make(chan measuredRow, rowQueue),
 		pairs:     newPairTable(pairSlots),
 		newPeers:  NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
 		rekeys:    NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
@@ -264,7 +266,7 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 		})
 	}
 	if r.hints != nil {
-		c := &handoffManager{w: r.newWorker(0), moves: map[peerFamily]*move{}}
+		c := &handoffManager{w: r.newWorker(0), moves: map[peerFamily]*move{}, runs: map[peerFamily]*measurementRun{}}
 		wg.Go(func() { c.run(ctx) })
 	}
 	if r.predictor != nil {

@@ -89,21 +89,21 @@ type session struct {
 	whois         Bucket
 	echoes        Bucket
 	gathers       Bucket
-	introductions Bucket                   // introductions because of packets of this peer
-	awaited       [2]atomic.Int64          // ms, by family: until then this member takes the peer if it proves that it receives
-	waits         atomic.Bool              // the handoff manager polls it
-	told          atomic.Uint32            // low bits of the ms of the last credentials of the root, see Root.GotCredentials
-	spoke         atomic.Int64             // ms, of the last event that started the polling
-	leaving       [2]leaving               // by family
-	standby       atomic.Pointer[standby]  // nil: this member is not the standby of the peer
-	partners      atomic.Pointer[partners] // nil: none so far
+	introductions Bucket                    // introductions because of packets of this peer
+	awaited       [2]atomic.Int64           // ms, by family: until then this member takes the peer if it proves that it receives
+	waits         atomic.Bool               // the handoff manager polls it
+	told          atomic.Uint32             // low bits of the ms of the last credentials of the root, see Root.GotCredentials
+	spoke         atomic.Int64              // ms, of the last event that started the polling
+	leaving       [2]leaving                // by family
+	standby       atomic.Pointer[standby]   // nil: this member is not the standby of the peer
+	partners      atomic.Pointer[partners]  // nil: none so far
+	measuring     atomic.Pointer[measuring] // nil: no member has measured it here
 
 	// The maintenance loop reads these in every visit.
-	asked      stamp         // last decision whether another member should measure it
 	stood      stamp         // last message to its standby
 	invited    stamp         // last time that it was asked to open its NAT again
 	checked    stamp         // last check that the address still belongs to this identity
-	considered atomic.Int64  // ms, next decision whether another member should serve it
+	considered stamp         // next decision whether another member should serve it
 	planet     atomic.Uint64 // ms, timestamp of its planet; 0: unknown
 
 	mu     sync.Mutex // guards the following fields
@@ -126,6 +126,9 @@ const (
 	markSlowed                     // it was told a long round trip, while this member stepped back
 	markCorrected                  // it has been told the true one since
 	markWatched                    // a check waits for its next pulse
+	markMeasured4                  // the handoff manager is measuring it in IPv4
+	markMeasured6                  // the same in IPv6
+	markProbed                     // this member probes it for another one
 )
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }

@@ -2,7 +2,6 @@ package packetpath
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"net/netip"
@@ -12,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/geo/steer"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -19,13 +19,12 @@ import (
 // fail and come back, and the database of positions is replaced.
 type world struct {
 	*steered
-	random  *rand.Rand
-	members []spot
-	epochs  []int
-	down    []int64 // ms at which it comes up again; 0: it is up
-	peers   []traveller
-	books   []map[geo.Area]*rttEntry // by member
-	w       *worker
+	random   *rand.Rand
+	members  []spot
+	epochs   []int
+	down     []int64 // ms at which it comes up again; 0: it is up
+	peers    []traveller
+	managers []*handoffManager // by member
 
 	moves, failed, refused, learned, pairs int
 }
@@ -44,6 +43,7 @@ type traveller struct {
 	pushes  []int64         // ms
 	from    int             // of the last handoff
 	movedAt int64
+	session *session // at its member
 }
 
 const (
@@ -73,11 +73,11 @@ func newWorld(t *testing.T, peers int) *world {
 		members: []spot{{}, {52.37, 4.89}, {50.11, 8.68}, {40.71, -74.01}, {37.77, -122.42}, {-26.2, 28.05}, {1.35, 103.82}},
 	}
 	n := len(s.members) - 1
-	s.epochs, s.down, s.books = make([]int, n+1), make([]int64, n+1), make([]map[geo.Area]*rttEntry, n+1)
+	s.epochs, s.down, s.managers = make([]int, n+1), make([]int64, n+1), make([]*handoffManager, n+1)
 	for id := 1; id <= n; id++ {
 		s.join(id)
 		s.rise(id)
-		s.books[id] = map[geo.Area]*rttEntry{}
+		s.managers[id] = &handoffManager{w: s.measuringWorker(id), runs: map[peerFamily]*measurementRun{}}
 	}
 	s.publish(n, 1000)
 	for i := range peers {
@@ -92,7 +92,6 @@ func newWorld(t *testing.T, peers int) *world {
 		p.back = s.now + s.random.Int64N(600_000)
 		s.peers = append(s.peers, p)
 	}
-	s.w = s.worker()
 	return s
 }
 
@@ -123,7 +122,7 @@ func (s *world) attach(t *traveller, id int) {
 		Address: t.address, HasKey: true, Key: vl1.PublicKey{byte(t.address), byte(t.address >> 8)}, Member: table.MemberID(id), Epoch: uint16(s.epochs[id]),
 		Protocol: 11, Major: 1, Minor: 14, Planet: 1000, V4: t.endpoint(),
 	}})
-	t.at, t.target = id, 0
+	t.at, t.target, t.session = id, 0, sessionAt(t.address, t.endpoint(), 1, s.now)
 }
 
 // locate writes the position in the database to the log.
@@ -171,13 +170,7 @@ func (s *world) step(t *traveller, began int64) {
 		s.finish(t, began)
 		return
 	}
-	s.measure(t, t.at)
-	if s.random.IntN(30) == 0 { // other members measure it, too: through old clients in its area, and by probes
-		if id := 1 + s.random.IntN(len(s.members)-1); s.down[id] == 0 {
-			s.measure(t, id)
-		}
-	}
-	d := s.w.decideAbout(t.address, false)
+	d := s.measureAndDecide(t)
 	if d.Target == 0 {
 		return
 	}
@@ -218,30 +211,34 @@ func (s *world) finish(t *traveller, began int64) {
 	t.from, t.movedAt = from, s.now
 }
 
-func (s *world) measure(t *traveller, member int) {
-	near, _ := geo.Areas(t.endpoint().Addr())
-	e := s.books[member][near]
-	if e == nil {
-		e = &rttEntry{at: s.now}
-		s.books[member][near] = e
-	}
-	e.add(int64(math.Round(s.rtt(t, member)))*1000, s.now)
-}
-
-// tell writes the changes in the book of a member to the log.
-func (s *world) tell(member int) {
-	state := s.fsm.View().State()
-	c := &fsm.RoundTrips{Member: table.MemberID(member), Epoch: uint16(s.epochs[member])}
-	for _, a := range slices.Sorted(maps.Keys(s.books[member])) {
-		e := s.books[member][a]
-		held, ok := rowOf(state, a, table.MemberID(member))
-		if e.n >= rttLeast && (!ok || e.news(&held, 604_800, state.Seconds())) && len(c.Rows) < rttBatch {
-			c.Rows = append(c.Rows, fsm.RoundTrip{Area: a, Micros: uint32(e.rtt), Dev: uint32(e.dev), N: uint16(e.n)})
+// measureAndDecide does what the handoff manager of the peer's member does. Probes are answered at once.
+func (s *world) measureAndDecide(t *traveller) steer.Decision {
+	c, state := s.managers[t.at], s.fsm.View().State()
+	c.w.now = s.now
+	sample := func(member int) int64 { return max(1, int64(math.Round(s.rtt(t, member)))) }
+	t.session.v4.Load().rtt.Store(sample(t.at))
+	var rec table.Record
+	state.Peer(t.address, &rec)
+	c.measureIfDue(state, t.session, &rec, false)
+	for key, run := range c.runs {
+		for i := range run.series {
+			series := &run.series[i]
+			for series.wantsProbe(s.now) {
+				series.probes++
+				series.add(sample(int(series.member)))
+			}
+			row := series.row()
+			s.do(&fsm.RoundTrips{
+				Member: table.MemberID(series.member), Epoch: uint16(s.epochs[series.member]),
+				Rows: []fsm.RoundTrip{{Area: run.at.area(), Micros: row.Micros, Dev: row.Dev, N: row.N}},
+			})
 		}
+		c.endRun(key)
+		c.finish(state, run)
 	}
-	if len(c.Rows) > 0 {
-		s.do(c)
-	}
+	var words table.Words
+	rec.Words(&words)
+	return c.w.decide(state, t.address, &words, false, c.w.root.measurementOf(state, t.session, false))
 }
 
 func (s *world) health() {
@@ -282,11 +279,6 @@ func TestStability(t *testing.T) {
 			swapped = true
 			for i := range s.peers {
 				s.locate(&s.peers[i], 150)
-			}
-		}
-		for id := 1; tick%6 == 0 && id < len(s.members); id++ {
-			if s.down[id] == 0 {
-				s.tell(id)
 			}
 		}
 		for i := range s.peers {

@@ -26,6 +26,7 @@ const (
 	standbyEvery     = 30_000  // ms between two messages to the standby of a peer
 	standbyFor       = 100_000 // ms after the last one until the standby forgets the peer
 	standbyPerTick   = 200     // messages per tick of the maintenance loop: 2000 a second
+	standbySessions  = 50      // percent of the sessions above which standbys get none; the rest is for peers that attach here
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
 )
 
@@ -54,6 +55,11 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 	if due && b.standbys > 0 && w.notifyStandby(s, s.route(w.now), kindStandby) {
 		b.standbys--
 	}
+}
+
+// askStandbySoon brings the next message to the standby forward, to a time when the log has the latest news about the peer.
+func (s *session) askStandbySoon(now int64) {
+	s.stood.set(min(s.stood.ms(), now+newsInLog-standbyEvery))
 }
 
 // notifyStandby sends a message to the standby of a peer, and reports whether the peer has one. at may be nil.
@@ -93,21 +99,9 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 	if r.keepWarm == 0 {
 		return
 	}
-	s := r.sessions.get(f.peer)
+	s, _ := w.sessionForMember(f.peer, standbySessions)
 	if s == nil {
-		id, ok := w.identity(f.peer)
-		if !ok || r.sessions.len() >= r.limits.MaxSessions/2 { // the other half is for peers that attach here
-			return
-		}
-		key, err := r.self.Agree(&id.Key)
-		if err != nil {
-			return
-		}
-		s = &session{id: id, key: key}
-		s.heard.Store(w.now)
-		if s = r.sessions.insert(s); s == nil {
-			return
-		}
+		return
 	}
 	sb := s.standby.Load()
 	if sb == nil {

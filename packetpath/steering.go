@@ -21,10 +21,9 @@ type rules struct {
 	mode   fsm.SteeringMode
 	table  *steer.Table
 	shadow *steer.Table // of steering_shadow; nil: none
+	// allProbe is set if probes are on, and all members that are up report their samples. Only then can a peer wait for them.
+	allProbe bool
 }
-
-// settlingTime is how long, in ms, a member that came up again gets peers only from members that drain.
-const settlingTime = 5 * 60_000
 
 // rulesOf returns the rules of a state. The state changes several times a second, but its rules rarely do.
 func (r *Root) rulesOf(state *fsm.State) *rules {
@@ -58,6 +57,8 @@ func (c *rules) compile() {
 	s := &c.made.Settings.Steering
 	members := steerMembers(c.made)
 	c.mode = s.Mode
+	isOlder := func(m fsm.Member) bool { return m.Status == fsm.StatusUp && m.Feature < MeasuringLevel }
+	c.allProbe = s.Probes && !slices.ContainsFunc(c.made.Members, isOlder)
 	c.table = steer.Compile(steerParams(s), members)
 	if shadow, ok := s.ShadowRules(); ok {
 		c.shadow = steer.Compile(steerParams(&shadow), members)
@@ -78,9 +79,11 @@ func steerMembers(state *fsm.State) []steer.Member {
 		m := &state.Members[i]
 		status := state.StatusOf(m.ID)
 		x := steer.Member{
-			Settling: m.Epoch > 1 && state.HealthTime-m.Up < settlingTime,
-			ID:       uint16(m.ID), Unit: m.Position, Up: m.Status == fsm.StatusUp, Draining: m.Draining(),
+			ID: uint16(m.ID), Unit: m.Position, Up: m.Status == fsm.StatusUp, Draining: m.Draining(),
 			Planet4: m.Planet4, Planet6: m.Planet6, Weight: max(1, int(m.Weight)/10),
+		}
+		if m.Epoch > 1 {
+			x.Returned = uint32(max(0, m.Up/1000-table.Epoch.Unix()))
 		}
 		if m.Weight == 0 {
 			x.Weight = fsm.UsualWeight / 10
@@ -129,6 +132,7 @@ func steerHandedOff(p *steer.Peer, state *fsm.State, w *table.Words, v6 bool) {
 	w.Record(&rec)
 	h := &rec.Handoff
 	p.Pushed, p.Target, p.Moves, p.Fails, p.Failed = h.At, uint16(h.Target), h.MovesAt(p.Now), h.Fails, uint16(h.Failed)
+	p.Since = h.Since(v6)
 	if h.Target == 0 && !state.GateClosed(&rec, v6) {
 		p.Pushed = 0 // the other family follows
 	}
@@ -147,12 +151,13 @@ func steerRecord(p *steer.Peer, state *fsm.State, rec *table.Record, v6 bool) {
 	steerPeer(p, state, rec.Address, &w, v6)
 }
 
-// decide decides which member should serve a peer in a family. It reads only the view, so members at the same log index decide the same.
+// decide decides which member should serve a peer in a family. It reads only the view and the measurement, as [Root.Explain] does.
 // The caller must act on a Target. What steering_shadow or the mode "shadow" would do is only counted.
-func (w *worker) decide(state *fsm.State, a vl1.Address, words *table.Words, v6 bool) steer.Decision {
+func (w *worker) decide(state *fsm.State, a vl1.Address, words *table.Words, v6 bool, m Measurement) steer.Decision {
 	c := w.root.rulesOf(state)
 	var p steer.Peer
 	steerPeer(&p, state, a, words, v6)
+	m.applyTo(&p)
 	d := c.table.Decide(&p)
 	w.inc(Decisions)
 	if d.Target != 0 {
@@ -192,6 +197,8 @@ type Question struct {
 	RadiusKm int
 
 	Member table.MemberID // explain as if the peer were attached to this member; 0: to its own
+
+	Measurement *Measurement // from the member of the peer; nil: only the log counts
 }
 
 // Answer explains why a peer stays or moves, with the calculation of the packet path at one log index.
@@ -218,6 +225,9 @@ func (r *Root) Explain(q Question) (Answer, bool) {
 		a.Handoff, a.Endpoint = rec.Handoff, endpointOf(&rec, q.V6).Addr()
 	} else {
 		a.Peer = newClient(state, &q)
+	}
+	if q.Measurement != nil {
+		q.Measurement.applyTo(&a.Peer)
 	}
 	if q.Member != 0 {
 		a.Peer.Current = uint16(q.Member)

@@ -79,7 +79,7 @@ func memberEndpoint(id int, v6 bool) netip.AddrPort {
 
 // up starts a member at a place.
 func (s *steered) up(id int, at geo.Unit) {
-	s.do(&fsm.MemberUp{ID: table.MemberID(id), Name: fmt.Sprint("m", id), Endpoints: []netip.AddrPort{memberEndpoint(id, false), memberEndpoint(id, true)}, Address: fmt.Sprintf("m%d:1", id), Position: at, KeyHash: fsm.KeyHash{byte(id)}, Feature: 1})
+	s.do(&fsm.MemberUp{ID: table.MemberID(id), Name: fmt.Sprint("m", id), Endpoints: []netip.AddrPort{memberEndpoint(id, false), memberEndpoint(id, true)}, Address: fmt.Sprintf("m%d:1", id), Position: at, KeyHash: fsm.KeyHash{byte(id)}, Feature: MeasuringLevel})
 }
 
 // join adds a member.
@@ -329,7 +329,7 @@ func (w *worker) decideAbout(peer vl1.Address, v6 bool) steer.Decision {
 	if !state.PeerSteered(peer, &words) {
 		return steer.Decision{Reason: steer.StayNobody}
 	}
-	return w.decide(state, peer, &words, v6)
+	return w.decide(state, peer, &words, v6, Measurement{})
 }
 
 func TestDecideAllocatesNothing(t *testing.T) {

@@ -51,7 +51,7 @@ func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
 		sw.shardsLeft--
 		r.sessions.each(sw.shardsLeft, func(s *session) {
 			s.marks.set(markOwedReset, true)
-			s.considered.Store(max(s.considered.Load(), w.now+sweepFirst))
+			s.considerNotBefore(w.now + sweepFirst)
 			if w.sweepSession(b, s) {
 				budget--
 			}

@@ -49,6 +49,7 @@ type worker struct {
 	hints        []*session   // peers that another member should serve
 	waiting      []*session   // peers that the handoff manager should watch
 	rec          table.Record // scratch space for the record of a peer
+	rivals       []uint16     // scratch space for the rivals of a peer
 	manager      bool         // this worker belongs to the handoff manager, which may send to peers that are away
 
 	now     int64         // ms, at the start of this batch
@@ -87,6 +88,7 @@ func (r *Root) newWorker(group int) *worker {
 		steering:     make([]toSteer, 0, 4*batchSize),
 		hints:        make([]*session, 0, 4*batchSize),
 		waiting:      make([]*session, 0, 4*batchSize),
+		rivals:       make([]uint16, 0, vl1.MaxEndpoints),
 	}
 	for _, l := range r.sockets.listeners {
 		w.out = append(w.out, outbox{
@@ -417,7 +419,7 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 			return
 		}
 	}
-	if w.root.expected.Load() != nil && w.probing(s, p, from) {
+	if s.marks.has(markProbed) && w.probePacket(s, p, from) {
 		return
 	}
 	if sb := s.standby.Load(); sb != nil && w.standbyPacket(s, sb, p, from) {
@@ -548,7 +550,7 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 	rtt, fresh := s.confirm(from, id, w.now)
 	w.rerouted(s, route)
 	if rtt != 0 && !from.tcp {
-		w.measured(from.addr.Addr(), rtt)
+		w.measured(s, at, rtt)
 	}
 	if fresh {
 		if w.isRootAt(s.id, from.addr) { // relays go there, not to sockets that the other root uses for a moment

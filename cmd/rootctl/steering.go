@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +20,7 @@ func newRTT(e *env) *cobra.Command {
 		Short: "List measured round trips to the networks of devices",
 		Long: "rtt prints the round trips between members and networks of devices: " +
 			"IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
-			"Members measure them with the ECHO packets that keep the devices' paths open.",
+			"Each row is a member's last measurement of a device in that network.",
 		Example: "  rootctl rtt\n  rootctl rtt 203.0.113.7\n  rootctl rtt 203.0.113.0/24 --member ams -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.Limit < 0 {
@@ -99,7 +100,8 @@ func newExplain(e *env) *cobra.Command {
 		Use:   "explain DEVICE|IP",
 		Short: "Show which member is best for a device, and why",
 		Long: "explain prints the calculation that steers a device: the cost of each member, the best one, the gain that a move needs, and the pause after the last move. " +
-			"Every member computes the same result from the same log. With an IP address, explain shows it for a new device at that address.\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
+			"It also names the measurements that are still missing. With an IP address, explain shows it for a new device at that address." +
+			"\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
 		Example: "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --member nyc -o json",
 		Args:    wantArgs("DEVICE|IP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -120,11 +122,9 @@ func newExplain(e *env) *cobra.Command {
 }
 
 func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
-	position := "unknown, and nothing is measured: the costs below only spread such devices over the members"
+	position := "unknown"
 	if f.Position != "" {
 		position = fmt.Sprintf("%s, within %d km", f.Position, f.RadiusKm)
-	} else if slices.ContainsFunc(f.Costs, func(c admin.Cost) bool { return c.Measured != nil }) {
-		position = "unknown"
 	}
 	decision := "stay: " + f.Reason
 	if f.Target != "" {
@@ -151,6 +151,7 @@ func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
 		"client", f.Software,
 		"member", orDash(f.Member),
 		"decision", decision,
+		"waits for", awaitedText(e, f),
 		"gain", gainText(f),
 		"rest", fmt.Sprintf("%s; %s left", rest, plural(f.MovesLeft, "move", "moves")),
 		"last handoff", handoffText(e, &f.Handoff),
@@ -182,13 +183,37 @@ func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
 		if c.Out != "" {
 			words = append(words, "out: "+c.Out)
 		}
-		row(c.Member, ms(c.Cost), measured, ms(c.Access), distance, km, fmt.Sprintf("%d%%", c.Weight), ms(c.Load), strings.Join(words, ", "))
+		cost, access := ms(c.Cost), ms(c.Access)
+		if c.Unknown {
+			cost, access = "unknown", "-"
+		}
+		row(c.Member, cost, measured, access, distance, km, fmt.Sprintf("%d%%", c.Weight), ms(c.Load), strings.Join(words, ", "))
 	}
+}
+
+// awaitedText names the measurements that are missing, and when they are taken.
+func awaitedText(e *env, f *admin.Explanation) string {
+	what := "a measurement"
+	if len(f.Awaited) > 0 {
+		what += " by " + strings.Join(f.Awaited, ", ")
+	}
+	switch {
+	case f.Measuring:
+		return what + ", which is running"
+	case !f.Retry.IsZero():
+		return fmt.Sprintf("%s; the last one failed, and the next begins in %s", what, span(max(time.Second, f.Retry.Sub(e.now()))))
+	case len(f.Awaited) > 0:
+		return what + ", which has not begun"
+	}
+	return ""
 }
 
 func gainText(f *admin.Explanation) string {
 	if f.Member == "" {
 		return ""
+	}
+	if f.Best == "" || slices.ContainsFunc(f.Costs, func(c admin.Cost) bool { return c.Member == f.Member && c.Unknown }) {
+		return "unknown"
 	}
 	n := &f.Need
 	terms := []string{"margin " + ms(n.Margin), "percent " + ms(n.Percent)}

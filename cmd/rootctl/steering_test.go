@@ -23,13 +23,16 @@ func (*fakeMember) Explain(_ context.Context, who, member string) (*admin.Explan
 		Costs: []admin.Cost{
 			{Member: "m1", Km: 430, Measured: &measured, Dev: 1.2, Samples: 40, Weight: 100, Cost: 12.5},
 			{Member: "m2", Km: 5837, Distance: &distance, Weight: 100, Cost: 97.25},
-			{Member: "m3", Km: -1, Weight: 100, Cost: 300, Out: "down"},
+			{Member: "m3", Km: -1, Weight: 100, Unknown: true, Out: "down"},
 		},
 		Handoff: admin.HandoffHistory{At: time.Now().Add(-time.Hour), Since: time.Now().Add(-time.Hour), Moves: 0},
 		Shadow:  &admin.ShadowResult{Reason: "gain too small"},
 	}
 	if member != "" {
 		x.Member, x.Target, x.Reason, x.Rest, x.Failed, x.FailedRest = member, "", "best", 90, "m3", 200
+	}
+	if who == "203.0.113.8" {
+		x.Best, x.Target, x.Reason, x.Awaited, x.Retry = "", "", "waiting for measurements", []string{"m1", "m3"}, time.Now().Add(time.Hour)
 	}
 	return &admin.Explanations{Who: who, Index: 12345, Steering: "on", Families: []admin.Explanation{x}}, nil
 }

@@ -23,7 +23,8 @@ type earth struct {
 	web   web
 
 	cities     cities.Table
-	firstOctet byte // of the members' IPv4 addresses
+	firstOctet byte                 // of the members' IPv4 addresses
+	configure  func(*host, *Config) // changes the configuration of each member that starts; may be nil
 
 	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
 	rnd    *rand.Rand // of the network

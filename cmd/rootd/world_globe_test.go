@@ -8,23 +8,42 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // globe is Alice and Bob as ZeroTier ran them: two clusters of six members in twelve cities, with measured round trips. Its devices
 // are in all cities of the table.
 type globe struct {
 	*twoRoots
-	random *rand.Rand // of the devices
+
+	// Of the devices that are added next:
+	random    *rand.Rand
+	family    string
+	addressOf func(n int) netip.Addr
+
+	arrival time.Time // when addDevices last started its first device
 }
 
 // inGlobe runs f in a synctest bubble, once both clusters have settled. The globe has no devices yet.
 func inGlobe(t *testing.T, seed uint64, f func(*globe)) {
 	t.Helper()
-	// A client believes a report of its own address only from a root in the same scope, so members need public addresses as devices do.
-	public := func(e *earth) { e.firstOctet = 60 }
-	withTwoRoots(t, seed, public, func(fleet *twoRoots) {
-		fleet.settleIn(fleet.cities.Of("alice"), fleet.cities.Of("bob"))
-		f(&globe{twoRoots: fleet, random: rand.New(rand.NewPCG(seed, 2))})
+	inGlobeOn(t, func(*earth) {}, seed, nil, nil, f)
+}
+
+// inGlobeOn is like inGlobe, but first applies change to the earth. alice and bob are the cities of the members; nil: ZeroTier's.
+func inGlobeOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int, f func(*globe)) {
+	t.Helper()
+	prepare := func(e *earth) {
+		// A client believes a report of its own address only from a root in the same scope, so members need public addresses, too.
+		e.firstOctet = 60
+		change(e)
+	}
+	withTwoRoots(t, seed, prepare, func(fleet *twoRoots) {
+		if alice == nil {
+			alice, bob = fleet.cities.Of("alice"), fleet.cities.Of("bob")
+		}
+		fleet.settleIn(alice, bob)
+		f(&globe{twoRoots: fleet, random: rand.New(rand.NewPCG(seed, 2)), family: "1.14", addressOf: deviceAddress})
 	})
 }
 
@@ -37,9 +56,27 @@ func (g *globe) hostIn(city int) *host {
 	return all[slices.IndexFunc(all, func(h *host) bool { return h.city == city })]
 }
 
-// addDevices starts n clients of version 1.14 within the given time, and returns them. Each is behind a strict NAT, and has a last
-// mile of 5 to 40 ms.
+// addDevices starts n clients in all cities within the given time, and returns them.
 func (g *globe) addDevices(n int, within time.Duration) []*simClient {
+	g.Helper()
+	first := len(g.clients)
+	ids := g.knownIdentities(n)
+	g.arrival = time.Now()
+	for i, id := range ids {
+		g.startDevice(id, g.addressOf(first+i), g.deviceCity(first+i))
+		time.Sleep(within / time.Duration(n))
+	}
+	return g.clients[first:]
+}
+
+// addDevice starts one client at an address in a city.
+func (g *globe) addDevice(addr netip.Addr, city int) *simClient {
+	g.Helper()
+	return g.startDevice(g.knownIdentities(1)[0], addr, city)
+}
+
+// knownIdentities returns new identities that both clusters have in their logs.
+func (g *globe) knownIdentities(n int) []*vl1.SecretIdentity {
 	g.Helper()
 	ids, err := client.Synthetics(g.random, n)
 	if err != nil {
@@ -48,21 +85,21 @@ func (g *globe) addDevices(n int, within time.Duration) []*simClient {
 	for _, w := range g.clusters() {
 		w.preload(ids)
 	}
-	first := len(g.clients)
-	for i, id := range ids {
-		addr := deviceAddress(first + i)
-		lastMile := time.Duration(5+g.random.IntN(36)) * time.Millisecond
-		at := g.addPlace(place{city: g.deviceCity(first + i), lastMile: lastMile}, addr)
-		g.startClient("1.14", id, addr, at, true)
-		time.Sleep(within / time.Duration(n))
-	}
-	return g.clients[first:]
+	time.Sleep(time.Second) // until the followers have them, too
+	return ids
+}
+
+// startDevice starts a client behind a strict NAT, with a last mile of 5 to 40 ms.
+func (g *globe) startDevice(id *vl1.SecretIdentity, addr netip.Addr, city int) *simClient {
+	g.Helper()
+	lastMile := time.Duration(5+g.random.IntN(36)) * time.Millisecond
+	return g.startClient(g.family, id, addr, g.addPlace(place{city: city, lastMile: lastMile}, addr), true)
 }
 
 // deviceCity returns the city of the n-th device. The table is sorted by country, so a stride spreads even a few devices widely.
-func (g *globe) deviceCity(n int) int {
+func (e *earth) deviceCity(n int) int {
 	const stride = 101 // a prime, so that every city has its turn
-	return n * stride % len(g.cities)
+	return n * stride % len(e.cities)
 }
 
 // deviceAddress returns the address of the n-th device, for up to 9,216 devices. Each has a /16 of its own, so none profits from the
@@ -76,18 +113,4 @@ func (g *globe) roundTrip(device *simClient, h *host) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.oneWay(device.place, h.place) + g.oneWay(h.place, device.place)
-}
-
-func TestGlobeServesAllDevices(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long")
-	}
-	inGlobe(t, 1, func(g *globe) {
-		began := time.Now()
-		devices := g.addDevices(50, time.Second)
-		g.until("both clusters serve all devices", time.Minute, func() bool {
-			return !slices.ContainsFunc(devices, func(d *simClient) bool { return !d.served(g.world, began) || !d.served(g.bob, began) })
-		})
-		g.logEvent("all devices are served")
-	})
 }

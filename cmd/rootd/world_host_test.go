@@ -199,6 +199,9 @@ func (h *host) newIncarnation() *incarnation {
 	if !w.predicts {
 		cfg.Relay.PredictionPorts = "off"
 	}
+	if w.configure != nil {
+		w.configure(h, &cfg)
+	}
 	l := &incarnation{host: h, done: make(chan error, 1)}
 	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
 	h.starts++

@@ -4,7 +4,9 @@ import "github.com/rootd/rootd/geo"
 
 const (
 	// leastSamples is the least number of samples for a usable measurement.
-	leastSamples = 3
+	leastSamples = 2
+	// longestAccess is the most that a last mile adds, in µs. More than that is a detour or a wrong position, and not common to all members.
+	longestAccess = 80_000
 	// unplacedCost is the assumed round trip in µs to a member without position or measurement, which makes it the last choice.
 	unplacedCost = 300_000
 	// scatter is the range in µs over which peers with unknown position are spread, so that a drain does not send all of them to one
@@ -26,10 +28,15 @@ type survey struct {
 	known      bool // at least one relevant position or measurement is known; otherwise the costs only spread the peers
 	unmeasured bool // the best or the present member was judged by distance
 	scattered  bool // measurements were ignored, because no eligible member has one
+	incomplete bool // a member that might matter has not measured a peer that needs measurements
 }
 
 // survey computes the costs of all candidates and the present member.
 func (t *Table) survey(p *Peer, s *survey) {
+	if t.needsMeasurements(p) {
+		t.surveyMeasured(p, s)
+		return
+	}
 	measured := t.hasMeasurements(p)
 	t.surveyBy(measured, p, s)
 	if measured && s.best == 0 && p.Unit == (geo.Unit{}) { // no measured member is eligible; spread the peer over the others
@@ -156,7 +163,7 @@ func (t *Table) access(p *Peer, at *[3]int32, placed bool) int64 {
 	if least == int64(1)<<62 {
 		return 0
 	}
-	return max(0, least)
+	return min(max(0, least), longestAccess)
 }
 
 // measurements iterates over the measurements in the order of members.
@@ -172,6 +179,9 @@ type measurements struct {
 func (t *Table) measurements(p *Peer) measurements {
 	if !t.measured {
 		return measurements{}
+	}
+	if p.Probed {
+		return measurements{near: p.RTT, oldest: int64(p.Now) - t.rttAge}
 	}
 	return measurements{near: p.RTT, wide: p.Wide, oldest: int64(p.Now) - t.rttAge}
 }

@@ -22,7 +22,7 @@ func (t *Table) Costs(p *Peer) (current, best int32) {
 	var s survey
 	t.survey(p, &s)
 	current, best = -1, -1
-	if s.attached {
+	if s.attached && (s.known || !s.incomplete) {
 		current = int32(s.current)
 	}
 	if s.best != 0 {
@@ -37,6 +37,8 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 	switch {
 	case p.underWay():
 		d.Reason = StayUnderWay
+	case s.incomplete && !t.gainsEnough(p, s):
+		d.Reason = StayUnmeasured
 	case s.best == 0:
 		d.Reason = StayNobody
 	case s.attached && !s.known && !s.leaves:
@@ -49,7 +51,7 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 		if d.Reason = MoveDrain; p.gated() {
 			d.Reason = StayPushGate
 		}
-	case s.current-s.cost < t.need(p, s).Total:
+	case !t.gainsEnough(p, s):
 		d.Reason = StayMargin
 	default:
 		d.Reason = t.optionalMove(p, s)
@@ -60,6 +62,11 @@ func (t *Table) judge(p *Peer, s *survey) Decision {
 	return d
 }
 
+// gainsEnough reports whether the best member is better than the present one by the required gain.
+func (t *Table) gainsEnough(p *Peer, s *survey) bool {
+	return s.known && s.best != 0 && s.current-s.cost >= t.need(p, s).Total
+}
+
 // optionalMove returns the reason for a peer that could move but need not leave.
 func (t *Table) optionalMove(p *Peer, s *survey) Reason {
 	switch {
@@ -67,11 +74,11 @@ func (t *Table) optionalMove(p *Peer, s *survey) Reason {
 		return StayVersion
 	case p.Family.placesItself() && !s.busy:
 		return StaySelfPlacing
-	case s.settling:
+	case s.settling || t.settleTime(p, s.best) > 0:
 		return StaySettling
 	case p.gated():
 		return StayPushGate
-	case p.moved(t.dwellTime(p)):
+	case t.dwells(p, s):
 		return StayDwell
 	case int64(p.Moves) >= t.budget:
 		return StayBudget
@@ -81,20 +88,31 @@ func (t *Table) optionalMove(p *Peer, s *survey) Reason {
 	return MoveCost
 }
 
-// firstMargin is the required gain of a peer's first move, in µs. It is small, because the peer is at a random member. It does not
-// apply if only one of the two members was measured.
+// dwells reports whether the dwell time holds the peer back. It protects against noise and changing loads, so neither a first move nor a
+// clear gain in the measured round trip waits for it.
+func (t *Table) dwells(p *Peer, s *survey) bool {
+	isClear := !s.unmeasured && !s.busy && p.Fails == 0 && s.current-s.cost >= max(t.margin*5/2, s.current/5)
+	return p.moved(t.dwellTime(p)) && !isClear && !t.isFirstMove(p, s.best)
+}
+
+// firstMargin is the required gain of a first move by distance, in µs. It is small, because the peer is at a random member.
 const firstMargin = 200
 
 // need returns the required gain of a move.
 func (t *Table) need(p *Peer, s *survey) Need {
-	n := Need{Margin: t.margin, Percent: s.current * t.percent / 100, Deviation: 3 * max(s.dev, s.currDev)}
-	if p.At == 0 && (!s.unmeasured || !t.hasMeasurements(p)) {
+	// No noise explains a gain of half the cost.
+	n := Need{Margin: t.margin, Percent: s.current * t.percent / 100, Deviation: min(3*max(s.dev, s.currDev), s.current/2)}
+	isFirst := t.isFirstMove(p, s.best)
+	switch {
+	case isFirst && !s.unmeasured:
+		n.Margin, n.Percent = t.margin/5, 0
+	case isFirst && !t.hasMeasurements(p):
 		n.Margin, n.Percent = firstMargin, 0
 	}
 	if s.unmeasured {
 		n.Radius = 2 * int64(p.RadiusKm) * t.perKm
 	}
-	if p.From != 0 && p.From == s.best && p.moved(returning) {
+	if !isFirst && p.From != 0 && p.From == s.best && p.moved(returning) {
 		n.Back = returnMargin * n.Margin
 	}
 	n.Total = max(n.Margin, n.Percent, n.Deviation, n.Radius, n.Back)
@@ -106,7 +124,7 @@ func (t *Table) need(p *Peer, s *survey) Need {
 // Reason is why a peer stays or moves.
 type Reason uint8
 
-// Reasons to stay, then reasons to move. The numbers are not part of any format.
+// Reasons to stay and to move. The numbers are not part of any format.
 const (
 	StayBest        Reason = iota // its member is the best
 	StayMargin                    // the gain is too small
@@ -123,15 +141,17 @@ const (
 	MoveDrain                     // its member is draining or gone
 	MoveBalance                   // its member is overloaded
 	MovePlace                     // it is not attached
+	StayUnmeasured                // a member that might be better has not measured it
 )
 
 // Moves reports whether r is a reason to move.
-func (r Reason) Moves() bool { return r >= MoveCost }
+func (r Reason) Moves() bool { return r >= MoveCost && r <= MovePlace }
 
 // String returns the reason for display.
 func (r Reason) String() string {
 	return [...]string{
 		"best", "gain too small", "position unknown", "no candidate", "places itself", "software unknown", "handoff under way",
 		"push gate closed", "dwell time", "move budget used up", "best member came up not long ago", "lower cost", "drain", "balance", "not attached",
+		"waiting for measurements",
 	}[r]
 }

@@ -8,13 +8,14 @@
 //
 //	cost = round trip * 100 / weight + load penalty
 //
-// The round trip is the one that the member measured to the peer's area. Without a measurement it is the distance at the speed of
-// light in fibre, times an inflation for detours, plus the access time: the part of other members' measurements that distance does
-// not explain.
+// The round trip is the one that the member measured. Without a measurement it is a guess: the distance at the speed of light in
+// fibre, times an inflation for detours, plus the access time, which is the part of other members' measurements that distance does not
+// explain. A guess does not move a peer that can be measured ([Peer.Probed]), unless the peer must leave. [Table.Rivals] names the
+// members that should measure it.
 //
 // A peer moves if the gain is large enough: at least a margin, a percentage of the present cost, three deviations of the
-// measurement, and the error of the position. The dwell time since its last move must also be over. The peers of a
-// draining member move regardless of gain and dwell time.
+// measurement, and the error of the position. The dwell time since its last move must also be over, except for a first move and for a
+// clear measured gain. The peers of a draining member move regardless of gain and dwell time.
 //
 // Property tests check these guarantees:
 //

@@ -18,6 +18,8 @@ type Explanation struct {
 	// Barred is the member excluded after a failed handoff, or 0. BarredFor is the remaining time of the exclusion.
 	Barred    uint16
 	BarredFor time.Duration
+	// Awaited are the members whose measurement is missing and could change the decision, ascending.
+	Awaited []uint16
 }
 
 // Need is the required gain of a move in µs: the greatest of the terms, plus Spread. Spread is up to a quarter and differs between peers, so that
@@ -40,6 +42,7 @@ type Terms struct {
 	Weight   int       // in percent
 	Load     int64     // load penalty
 	Cost     int64
+	Unknown  bool // there is neither a measurement nor a distance, so Cost is only a placeholder
 }
 
 // Exclusion is why a member cannot take a peer.
@@ -51,16 +54,20 @@ const (
 	OutDown
 	OutDraining
 	OutFull
-	OutClosed  // accepts no new peers: silent, or unreachable from outside
-	OutFamily  // no endpoint in this address family in any planet
-	OutPlanet  // not in the peer's planet
-	OutFailed  // a handoff to it failed
-	OutUnknown // no position and no measurement, while other members have one
+	OutClosed     // accepts no new peers: silent, or unreachable from outside
+	OutFamily     // no endpoint in this address family in any planet
+	OutPlanet     // not in the peer's planet
+	OutFailed     // a handoff to it failed
+	OutUnknown    // no position and no measurement, while other members have one
+	OutUnmeasured // it has not measured a peer that needs measurements
 )
 
 // String returns the exclusion for display.
 func (e Exclusion) String() string {
-	return [...]string{"", "down", "draining", "full", "silent or not reached", "not published in this family", "not in the peer's planet", "handoff failed", "nothing known"}[e]
+	return [...]string{
+		"", "down", "draining", "full", "silent or not reached", "not published in this family", "not in the peer's planet", "handoff failed",
+		"nothing known", "not measured",
+	}[e]
 }
 
 // Explain returns the terms of the calculation that Decide makes.
@@ -70,12 +77,15 @@ func (t *Table) Explain(p *Peer) Explanation {
 	x := Explanation{Decision: t.judge(p, &s), MovesLeft: int(max(0, t.budget-int64(p.Moves)))}
 	if s.attached {
 		x.Need = t.need(p, &s)
-		if s.best != 0 {
+		if s.best != 0 && (s.known || !s.incomplete) {
 			x.Gain = s.current - s.cost
 		}
 	}
-	if rest := t.dwellTime(p); p.moved(rest) {
-		x.Rest = time.Duration(rest-p.since()) * time.Second
+	if t.dwells(p, &s) {
+		x.Rest = time.Duration(t.dwellTime(p)-p.since()) * time.Second
+	}
+	if s.best != p.Current {
+		x.Rest = max(x.Rest, time.Duration(t.settleTime(p, s.best))*time.Second)
 	}
 	if p.gated() {
 		x.Rest = max(x.Rest, time.Duration(pushGate-int64(p.Now)+int64(p.Pushed))*time.Second)
@@ -90,7 +100,12 @@ func (t *Table) Explain(p *Peer) Explanation {
 		m = measurements{}
 	}
 	for i := range t.all {
-		x.Members = append(x.Members, t.terms(&t.all[i], p, &at, access, &m, x.Barred, &s))
+		member := &t.all[i]
+		terms := t.terms(member, p, &at, access, &m, x.Barred, &s)
+		x.Members = append(x.Members, terms)
+		if s.incomplete && terms.Out == OutUnmeasured && (!s.known || t.mightBeat(&member.candidate, s.current)) {
+			x.Awaited = append(x.Awaited, member.ID)
+		}
 	}
 	return x
 }
@@ -114,7 +129,7 @@ func (t *Table) terms(m *member, p *Peer, at *[3]int32, access int64, walk *meas
 			x.Distance = rtt - access
 		}
 	}
-	x.Cost = c.cost(rtt)
+	x.Cost, x.Unknown = c.cost(rtt), !measured && x.Km < 0
 	published, closed := m.Planet4, m.Closed4
 	if p.V6 {
 		published, closed = m.Planet6, m.Closed6
@@ -134,6 +149,8 @@ func (t *Table) terms(m *member, p *Peer, at *[3]int32, access int64, walk *meas
 		x.Out = OutPlanet
 	case m.ID == barred:
 		x.Out = OutFailed
+	case !measured && t.needsMeasurements(p):
+		x.Out = OutUnmeasured
 	case !measured && !placed && !s.scattered && t.hasMeasurements(p):
 		x.Out = OutUnknown // other members were measured
 	}

@@ -56,6 +56,7 @@ func members() *rapid.Generator[[]steer.Member] {
 			ms[i].Up = rapid.IntRange(0, 5).Draw(t, "down") > 0
 			ms[i].Closed4, ms[i].Closed6 = rapid.IntRange(0, 7).Draw(t, "closed") == 0, rapid.IntRange(0, 7).Draw(t, "closed 6") == 0
 			ms[i].Settling = rapid.IntRange(0, 7).Draw(t, "settling") == 0
+			ms[i].Returned = rapid.SampledFrom([]uint32{0, 0, 1_997_000, 1_999_980}).Draw(t, "returned")
 			ms[i].Draining = rapid.IntRange(0, 5).Draw(t, "draining") == 0
 			ms[i].Load = rapid.IntRange(0, 1100).Draw(t, "load")
 			ms[i].Weight = rapid.SampledFrom([]int{0, 100, 50, 200}).Draw(t, "weight")
@@ -87,6 +88,7 @@ func peers() *rapid.Generator[steer.Peer] {
 			V6: rapid.Bool().Draw(t, "v6"), Spread: rapid.Byte().Draw(t, "spread"), Family: steer.Family(rapid.IntRange(0, 7).Draw(t, "family")),
 			Current: rapid.Uint16Range(0, 9).Draw(t, "current"), Planet: rapid.Uint64Range(0, 3).Draw(t, "planet"), Now: 2_000_000,
 		}
+		p.Probed, p.Since = rapid.Bool().Draw(t, "probed"), rapid.SampledFrom([]uint32{0, 1_998_000}).Draw(t, "since")
 		if rapid.Bool().Draw(t, "touched") {
 			p.At = p.Now - rapid.Uint32Range(0, 5_000).Draw(t, "ago")
 			p.Pushed = p.Now - rapid.Uint32Range(0, p.Now-p.At).Draw(t, "pushed")

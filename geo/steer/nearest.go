@@ -7,7 +7,7 @@ import "github.com/rootd/rootd/geo"
 func (t *Table) nearest(p *Peer) (Decision, bool) {
 	l := t.listFor(p)
 	square := squareOf(&p.Unit)
-	if !l.plain || p.Planet < l.planet || p.Target != 0 || p.Fails != 0 || square == 0 || square > longest || t.hasMeasurements(p) {
+	if !l.plain || p.Planet < l.planet || p.Target != 0 || p.Fails != 0 || p.Probed || square == 0 || square > longest || t.hasMeasurements(p) {
 		return Decision{}, false
 	}
 	best, chord := l.nearestTo(&p.Unit)
@@ -16,6 +16,9 @@ func (t *Table) nearest(p *Peer) (Decision, bool) {
 	}
 	c := l.find(p.Current)
 	if c == nil || best.settling || p.At|p.Pushed != 0 || p.Family == FamilyUnknown || p.Family.placesItself() || int64(p.Moves) >= t.budget {
+		return Decision{}, false
+	}
+	if t.settleTime(p, best.id) > 0 {
 		return Decision{}, false
 	}
 	at := vector(&p.Unit)

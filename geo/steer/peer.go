@@ -24,6 +24,10 @@ type Peer struct {
 
 	// RTT and Wide are the measurements for its area and for the wider one, ascending by member.
 	RTT, Wide []geo.RTT
+	// Probed means that the members can measure the peer. Only RTT moves it then, unless it must leave: positions and Wide are guesses.
+	Probed bool
+	// Since is when it attached to its present member, in s; 0: unknown.
+	Since uint32
 }
 
 // Family groups client versions that treat roots alike: how they learn paths, and what a redirect does. The zero value means
@@ -94,6 +98,9 @@ func (p *Peer) since() int64 { return max(0, int64(p.Now)-int64(p.At)) }
 // moved reports whether there was a handoff within the last seconds.
 func (p *Peer) moved(seconds int64) bool { return p.At != 0 && p.since() < seconds }
 
+// cameByItself reports whether no handoff brought the peer to its present member. A client that restarts picks a member at random.
+func (p *Peer) cameByItself() bool { return p.At == 0 || p.Fails == 0 && p.Since > p.At+underWay }
+
 // gated reports whether the peer would ignore a push.
 func (p *Peer) gated() bool { return p.Pushed != 0 && int64(p.Now)-int64(p.Pushed) < pushGate }
 
@@ -106,6 +113,39 @@ func (p *Peer) underWay() bool {
 func (t *Table) dwellTime(p *Peer) int64 {
 	again := int64(max(p.Moves, 1)-1) + int64(p.Fails)
 	return t.dwell << min(again, 6)
+}
+
+// After a member has returned, each peer waits for settleLeast seconds and for its own part of settleSpread. So peers come back
+// gradually, and not to a member that fails again at once.
+const (
+	settleLeast  = 10
+	settleSpread = 30
+	// absentFor is how long after its return a member may have been left out of a move, in s: a failover can outlast a restart.
+	absentFor = 60
+)
+
+// settleTime returns the seconds that the peer still waits for a member that has returned. The wait doubles for a peer that has moved
+// often, as it has if the member keeps failing.
+func (t *Table) settleTime(p *Peer, id uint16) int64 {
+	m := t.find(id)
+	if m == nil || m.Returned == 0 {
+		return 0
+	}
+	wait := int64(settleLeast)
+	if p.At != 0 {
+		wait += int64(p.Spread) * settleSpread / 256
+		wait <<= min(max(p.Moves, 2)-2, 6)
+	}
+	return max(0, int64(m.Returned)+wait-int64(p.Now))
+}
+
+// isFirstMove reports whether steering has yet to choose between the peer's present member and another one.
+func (t *Table) isFirstMove(p *Peer, to uint16) bool {
+	if p.cameByItself() {
+		return true
+	}
+	m := t.find(to)
+	return m != nil && m.Returned != 0 && p.Fails == 0 && p.At < m.Returned+absentFor
 }
 
 // holdDown returns how long the target of the last failed handoff is excluded. It grows with each consecutive failure.

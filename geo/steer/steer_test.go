@@ -106,7 +106,12 @@ func TestReasons(t *testing.T) {
 			p.RTT = []geo.RTT{rtt(1, 100*ms), rtt(2, 200*ms), rtt(3, 160*ms)}
 			p.RTT[0].Dev = 30_000
 		}, 0, steer.StayMargin},
-		{"a long way to the first exchange", cluster(), func(p *steer.Peer) { p.At, p.RTT = 1, []geo.RTT{rtt(3, 9000*ms)} }, 0, steer.StayMargin},
+		{"a long way to the first exchange", m(func(a []steer.Member) { a[2].Unit = fra() }), func(p *steer.Peer) {
+			p.At, p.RTT = 1, []geo.RTT{rtt(3, 80*ms)}
+		}, 0, steer.StayMargin},
+		{"more than any last mile explains", m(func(a []steer.Member) { a[2].Unit = par() }), func(p *steer.Peer) {
+			p.RTT = []geo.RTT{rtt(3, 272*ms)}
+		}, 1, steer.MoveCost},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := paris()
@@ -274,7 +279,7 @@ func TestExplain(t *testing.T) {
 				rt.Fatalf("nobody was best, but %+v may", m)
 			case may && m.Cost < int64(cost):
 				rt.Fatalf("best is %d at %d µs, but %+v is better", d.Best, cost, m)
-			case m.Member == p.Current && m.Cost != int64(current):
+			case m.Member == p.Current && current >= 0 && m.Cost != int64(current):
 				rt.Fatalf("present member costs %d µs, explained %+v", current, m)
 			}
 		}
@@ -294,7 +299,7 @@ func TestNoAllocations(t *testing.T) {
 	}
 }
 
-// TestProbe checks which other member, if any, should measure the peer.
+// TestProbe checks the deprecated choice of a single member.
 func TestProbe(t *testing.T) {
 	rtt := func(member uint16, ms uint32) geo.RTT {
 		return geo.RTT{Member: member, N: 10, Micros: ms * 1000, At: 999_000}

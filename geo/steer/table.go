@@ -17,8 +17,10 @@ type Member struct {
 	// Closed4 and Closed6 mean that it accepts no new peers in this family but keeps its own, for example because it is unreachable
 	// from outside.
 	Closed4, Closed6 bool
-	// Settling means that it started recently and may fail again. Only drains send peers to it.
+	// Settling means that only drains send peers to it.
 	Settling bool
+	// Returned is when it came up again after a stop or a failure, in s of the log; 0: never. Peers come back gradually from then on.
+	Returned uint32
 	Load     int // ‰ of its capacity
 	Weight   int // capacity in percent of a normal member; 0: 100
 	// Planet4 and Planet6 are the timestamps in ms of the first planet with an endpoint of the member in this family. 0: none.
@@ -36,7 +38,6 @@ type Table struct {
 	rttAge                int64 // s
 	measured              bool
 	perKm                 int64 // µs of round trip for a km
-	inflation             int64 // percent of a straight fibre
 }
 
 // candidate is a member that can take peers in one family.
@@ -65,7 +66,7 @@ func Compile(p Params, ms []Member) *Table {
 		margin: p.Margin.Microseconds(), percent: int64(p.MarginPercent),
 		dwell: int64(p.Dwell.Seconds()), budget: int64(p.MovesPerHour), barred: int64(p.HoldDown.Seconds()),
 		rttAge: int64(p.RTTAge.Seconds()), measured: p.Measured,
-		perKm: p.perMegametre() / 1000, inflation: int64(max(p.Inflation, idealPercent)),
+		perKm: p.perMegametre() / 1000,
 	}
 	t.arc.fill(p.perMegametre())
 	ms = slices.Clone(ms)

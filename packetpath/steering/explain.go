@@ -21,7 +21,7 @@ import (
 // rttLimit is how many round trips are listed if the caller sets no limit.
 const rttLimit = 1000
 
-func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explanations, error) {
+func (s *Steering) Explain(ctx context.Context, who, member string) (*admin.Explanations, error) {
 	what := "explain " + who
 	var q packetpath.Question
 	if member != "" {
@@ -51,7 +51,8 @@ func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explan
 		return nil, fmt.Errorf("%w: unknown device %s", admin.ErrNotFound, q.Peer)
 	}
 	for _, v6 := range []bool{false, true} {
-		if q.V6 = v6; !v6 && rec.V4.IsValid() || v6 && rec.V6.IsValid() {
+		if !v6 && rec.V4.IsValid() || v6 && rec.V6.IsValid() {
+			q.V6, q.Measurement = v6, s.measurementOf(ctx, state, &rec, v6)
 			s.explain(out, q, v6)
 		}
 	}
@@ -61,6 +62,37 @@ func (s *Steering) Explain(_ context.Context, who, member string) (*admin.Explan
 	return out, nil
 }
 
+// peerFamily is one address family of a peer.
+type peerFamily struct {
+	Peer vl1.Address `json:"peer"`
+	V6   bool        `json:"v6"`
+}
+
+// measurementTimeout is short, because an explanation from the log alone is better than a late one.
+const measurementTimeout = 2 * time.Second
+
+// measurementOf gets the measurement of a peer from its member. It returns nil if there is no such member, or if that does not answer.
+func (s *Steering) measurementOf(ctx context.Context, state *fsm.State, rec *table.Record, v6 bool) *packetpath.Measurement {
+	id, attached := state.Attached(rec, v6)
+	member, known := state.Member(id)
+	switch {
+	case !attached || !known:
+		return nil
+	case id == s.cluster.ID():
+		m := s.root.Measurement(rec.Address, v6)
+		return &m
+	case member.Feature < packetpath.MeasuringLevel || s.cluster.Calls == nil:
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, measurementTimeout)
+	defer cancel()
+	m, err := callMeasurement.Ask(ctx, s.cluster.Calls, id, peerFamily{rec.Address, v6})
+	if err != nil {
+		return nil
+	}
+	return &m
+}
+
 // explain adds one family's explanation.
 func (s *Steering) explain(out *admin.Explanations, q packetpath.Question, v6 bool) {
 	a, ok := s.root.Explain(q)
@@ -68,7 +100,14 @@ func (s *Steering) explain(out *admin.Explanations, q packetpath.Question, v6 bo
 		return
 	}
 	out.Index, out.Steering = a.Index, a.Mode.String()
-	out.Families = append(out.Families, s.explanation(&a, v6))
+	x := s.explanation(&a, v6)
+	if m := q.Measurement; m != nil {
+		x.Own, x.Measuring = m.Decides, m.Running
+		if m.RetryAt != 0 && !m.Running {
+			x.Retry = logTime(m.RetryAt)
+		}
+	}
+	out.Families = append(out.Families, x)
 }
 
 func (s *Steering) explanation(a *packetpath.Answer, v6 bool) admin.Explanation {
@@ -96,16 +135,40 @@ func (s *Steering) explanation(a *packetpath.Answer, v6 bool) admin.Explanation 
 	for i := range a.Members {
 		x.Costs = append(x.Costs, cost(&a.Members[i], name))
 	}
+	for _, id := range a.Awaited {
+		x.Awaited = append(x.Awaited, name(id))
+	}
+	hideUnknown(&x, a.Decision.Reason)
 	if a.Shadow != nil {
 		x.Shadow = &admin.ShadowResult{Target: name(a.Shadow.Decision.Target), Reason: a.Shadow.Decision.Reason.String()}
 	}
 	return x
 }
 
+// hideUnknown removes the conclusions that come from placeholders. These only spread peers over the members.
+func hideUnknown(x *admin.Explanation, reason steer.Reason) {
+	isUnknown := func(member string) bool {
+		return slices.ContainsFunc(x.Costs, func(c admin.Cost) bool { return c.Member == member && c.Unknown })
+	}
+	if isUnknown(x.Member) || isUnknown(x.Best) {
+		x.Gain = 0
+	}
+	if !isUnknown(x.Best) {
+		return
+	}
+	x.Best = ""
+	if reason == steer.MovePlace {
+		x.Target, x.Reason = "", steer.StayUnknown.String()
+	}
+}
+
 func cost(t *steer.Terms, name func(uint16) string) admin.Cost {
 	c := admin.Cost{
-		Member: name(t.Member), Out: t.Out.String(), Km: t.Km, Access: inMillis(t.Access), Dev: inMillis(t.Dev), Samples: t.Samples, Wide: t.Wide,
-		Weight: t.Weight, Load: inMillis(t.Load), Cost: inMillis(t.Cost),
+		Member: name(t.Member), Out: t.Out.String(), Km: t.Km, Dev: inMillis(t.Dev), Samples: t.Samples, Wide: t.Wide,
+		Weight: t.Weight, Load: inMillis(t.Load), Unknown: t.Unknown,
+	}
+	if !t.Unknown {
+		c.Cost, c.Access = inMillis(t.Cost), inMillis(t.Access)
 	}
 	if v := inMillis(t.Distance); t.Distance >= 0 {
 		c.Distance = &v

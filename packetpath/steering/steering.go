@@ -23,9 +23,10 @@ import (
 
 // Calls between members.
 const (
-	callDecisions cluster.Call[cluster.None, admin.SteeringDecisions]     = "steering/1"
-	callFailovers cluster.Call[cluster.None, []packetpath.FailoverReport] = "rescues/1"
-	callStaying   cluster.Call[cluster.None, staying]                     = "drain/1"
+	callDecisions   cluster.Call[cluster.None, admin.SteeringDecisions]     = "steering/1"
+	callFailovers   cluster.Call[cluster.None, []packetpath.FailoverReport] = "rescues/1"
+	callStaying     cluster.Call[cluster.None, staying]                     = "drain/1"
+	callMeasurement cluster.Call[peerFamily, packetpath.Measurement]        = "measurement/1"
 
 	callTimeout = 5 * time.Second
 )
@@ -61,6 +62,9 @@ func New(root *packetpath.Root, c *cluster.Cluster, dir *datadir.Dir, log *slog.
 		return s.failover.Reports(), nil
 	})
 	callStaying.Handle(c.Calls, func(context.Context, pki.Peer, cluster.None) (staying, error) { return staying{root.Staying()}, nil })
+	callMeasurement.Handle(c.Calls, func(_ context.Context, _ pki.Peer, q peerFamily) (packetpath.Measurement, error) {
+		return root.Measurement(q.Peer, q.V6), nil
+	})
 	return s
 }
 

@@ -17,7 +17,7 @@ type Steering interface {
 // Explanations show why a peer stays at its member or moves.
 type Explanations struct {
 	Who      string        `json:"who"`      // from the request
-	Index    uint64        `json:"index"`    // of the log; all members decide alike at the same index
+	Index    uint64        `json:"index"`    // of the log
 	Steering string        `json:"steering"` // on, off, shadow
 	Families []Explanation `json:"families"`
 }
@@ -43,6 +43,11 @@ type Explanation struct {
 	FailedRest float64 `json:"failed_seconds,omitempty"`
 
 	Costs []Cost `json:"costs"` // ascending by member ID
+
+	Own       bool      `json:"own_measurement,omitempty"` // only measurements of this device count; else those of its area in the log
+	Measuring bool      `json:"measuring,omitempty"`       // a measurement is running
+	Awaited   []string  `json:"awaited,omitempty"`         // members that might be better and have not measured it
+	Retry     time.Time `json:"retry_at,omitzero"`         // of a measurement that failed
 
 	Handoff HandoffHistory `json:"handoff"`
 	Shadow  *ShadowResult  `json:"shadow,omitempty"` // nil = no rules to compare with
@@ -73,6 +78,7 @@ type Cost struct {
 	Weight   int      `json:"weight"`
 	Load     float64  `json:"load_ms,omitempty"`
 	Cost     float64  `json:"cost_ms"`
+	Unknown  bool     `json:"unknown,omitempty"` // there is neither a measurement nor a distance; the cost is 0 then
 }
 
 // HandoffHistory is the record of the handoffs of a peer.
