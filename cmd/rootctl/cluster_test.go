@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rogpeppe/go-internal/testscript"
+
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
@@ -32,8 +34,19 @@ type fakeCluster struct {
 	operators []admin.Operator
 	rotation  int    // completed steps of the CA rotation
 	address   string // of the join server
+	m2Closed  bool   // nothing listens at the cluster port of m2
 	state     *fakeState
 	polls     int // calls of Members on the machine that joined last
+}
+
+const closedAddress = "127.0.0.1:1"
+
+// closeClusterPort is the command closeport of scripts.
+func closeClusterPort(ts *testscript.TestScript, _ bool, _ []string) {
+	c := ts.Value("cluster").(*fakeCluster)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.m2Closed = true
 }
 
 func newFakeCluster(d *datadir.Dir) *fakeCluster {
@@ -120,7 +133,13 @@ func (c *fakeCluster) Check(ctx context.Context, r *join.Request, note func(stri
 		Again: c.used[r.Token] != 0 && c.keys[r.Token] == r.KeyHash, Planet: c.dir.PlanetRaw, Voters: 5,
 	}
 	for _, m := range c.members {
-		p.Members = append(p.Members, join.Member{ID: pki.MemberID(m.ID), Name: m.Name, Address: m.Address, Endpoints: m.Endpoints, Version: m.Version, Status: m.Status})
+		address := c.address // the machine connects to it
+		if m.Name == "m2" && c.m2Closed {
+			address = closedAddress
+		}
+		p.Members = append(p.Members, join.Member{
+			ID: pki.MemberID(m.ID), Name: m.Name, Address: address, Endpoints: m.Endpoints, Version: m.Version, Status: m.Status,
+		})
 		if m.Name == r.Name && pki.MemberID(m.ID) != p.Member {
 			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeName, Why: "another member has the name " + m.Name, Fix: "choose another: --name NAME"})
 		}

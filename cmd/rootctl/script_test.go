@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 //	fresh.sock                                   the rootd of the machine that joined last, which comes up step by step
 //
 // Its environment has these join tokens: TOKEN and TOKEN2 are valid, DEAD has an unreachable address, FOREIGN is for another cluster.
-// PORT is the address of the cluster port. UDP1 .. UDP4 are free ports.
+// PORT is the address of the cluster port. UDP1 .. UDP5 are free ports.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	testscript.Run(t, testscript.Params{
@@ -55,6 +55,7 @@ func TestScripts(t *testing.T) {
 			"saved":      savedAs,
 			"understand": understand,
 			"state":      state,
+			"closeport":  closeClusterPort,
 		},
 	})
 }
@@ -78,7 +79,7 @@ func setup(t *testing.T, env *testscript.Env) error {
 	if err != nil {
 		return err
 	}
-	for i := range 4 {
+	for i := range 5 {
 		free, err := procs.FreePort(netip.MustParseAddr("127.0.0.1"))
 		if err != nil {
 			return err
