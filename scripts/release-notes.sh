@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# release-notes.sh TAG: prints the section of the changelog for a version such as v0.2.0. It fails unless that section has a date.
+# release-notes.sh TAG: prints the section of the changelog for a version such as v0.4.0. It fails unless that section has a date.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 version=${1:?usage: release-notes.sh TAG}

@@ -31,12 +31,20 @@ type page struct {
 // mergedPages maps the names of former pages to the pages that have their text. Messages of older members still name them.
 var mergedPages = map[string]string{
 	"access":        "security",
+	"clocks":        "troubleshooting",
 	"fleet":         "second-cluster",
 	"fleet-by-hand": "second-cluster",
 	"handoff":       "steering",
 	"link":          "transport",
+	"repair":        "disaster-recovery",
 	"versions":      "upgrades",
 	"web-server":    "portal",
+}
+
+// internalNames renames the pages on internals whose files have the name of a page for operators.
+var internalNames = map[string]string{
+	"networks": "networks-internals",
+	"steering": "steering-internals",
 }
 
 // pages returns the pages for operators, and then those on internals.
@@ -55,6 +63,9 @@ func pages() ([]page, error) {
 			heading, _, _ := strings.Cut(string(b), "\n")
 			p := page{name: strings.TrimSuffix(path.Base(file), ".md"), title: strings.TrimLeft(heading, "# "), text: string(b)}
 			p.internal = path.Dir(file) != "."
+			if p.internal {
+				p.name = cmp.Or(internalNames[p.name], p.name)
+			}
 			all = append(all, p)
 		}
 	}
@@ -125,6 +136,9 @@ var (
 func nameLinkedPage(link string) string {
 	parts := pageLink.FindStringSubmatch(link)
 	text, name := parts[1], parts[2]
+	if strings.Contains(link, "](internals/") {
+		name = cmp.Or(internalNames[name], name)
+	}
 	if strings.EqualFold(strings.ReplaceAll(text, " ", "-"), name) {
 		return text
 	}

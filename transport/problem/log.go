@@ -20,7 +20,7 @@ var (
 	StateDiffers = declare(Kind{
 		Code: "state-differs", Severity: Critical, Title: "Members have different states",
 		Fix:  "If no majority agrees, choose the right state. Report this as a bug.",
-		Page: "repair.md#a-state-that-differs", Local: true, EndangersLog: true, Fields: StatusProblems,
+		Page: "disaster-recovery.md#a-state-that-differs", Local: true, EndangersLog: true, Fields: StatusProblems,
 	})
 	CatchingUp = declare(Kind{
 		Code: "catching-up", Severity: Critical, Title: "This member has no state yet",
@@ -63,12 +63,12 @@ var (
 	MemberRepairing = declare(Kind{
 		Code: "member-repairing", Severity: Critical, Title: "A member is repairing itself",
 		Fix:  "Keep the other members running until it has taken their state.",
-		Page: "repair.md#a-member-repairs-itself", WithoutState: true,
+		Page: "disaster-recovery.md#a-member-repairs-itself", WithoutState: true,
 	})
 	MemberRepaired = declare(Kind{
 		Code: "member-repaired", Severity: Warning, Title: "A member has repaired itself",
 		Fix:  "Check its disk, or report the bug. Then remove the folder with the old files.",
-		Page: "repair.md#a-member-repairs-itself",
+		Page: "disaster-recovery.md#a-member-repairs-itself",
 	})
 	MemberLogLost = declare(Kind{
 		Code: "member-log-lost", Severity: Critical, Title: "A member has lost its log",

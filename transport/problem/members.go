@@ -76,11 +76,11 @@ var (
 	ClockWrong = declare(Kind{
 		Code: "clock-wrong", Severity: Warning, Title: "The clock of a member is wrong",
 		Fix:  "Turn on time synchronization on that machine.",
-		Page: "clocks.md", Fields: StatusProblems,
+		Page: "troubleshooting.md#clocks", Fields: StatusProblems,
 	})
 	ClusterTimeAhead = declare(Kind{
 		Code: "cluster-time-ahead", Severity: Warning, Title: "The cluster's time is ahead",
 		Fix:  "If the clocks of the members are right, run rootctl upgrade finalize.",
-		Page: "clocks.md#what-needs-a-command", Fields: StatusProblems,
+		Page: "troubleshooting.md#clocks", Fields: StatusProblems,
 	})
 )

@@ -30,7 +30,7 @@ var (
 	PolicyOutdated = declare(Kind{
 		Code: "policy-outdated", Severity: Warning, Title: "A stored policy may allow more than it says",
 		Fix:  "Correct the line, and save the policy again with rootctl network rules set.",
-		Page: "policy.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
+		Page: "upgrades.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
 	})
 	IdentityCloned = declare(Kind{
 		Code: "identity-cloned", Severity: Warning, Title: "Two machines use one identity",

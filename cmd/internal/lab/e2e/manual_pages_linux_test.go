@@ -91,6 +91,10 @@ var scenarios = map[string]scenario{
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},
 			{at: "ping laptop", not: "needs a system resolver on the device"},
+			{
+				at:     "sudo rootctl network record add",
+				before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop",
+			},
 			{at: "sudo rootctl network service add home files", replace: []string{"@ams1", "@fra1"}},
 		}},
 		{"docs/network-files.md", []step{
@@ -150,7 +154,7 @@ var scenarios = map[string]scenario{
 			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
 			{at: "sudo rootctl member show", on: "fra1", until: "203.0.113.9:9993"},
 		}},
-		{"docs/repair.md", []step{
+		{"docs/disaster-recovery.md#a-state-that-differs", []step{
 			{at: "sudo rootctl member demote", replace: []string{"ams1", "lon1 --force"}},
 			{at: "sudo rootctl member auto", replace: []string{"ams1", "lon1"}},
 		}},
@@ -202,8 +206,8 @@ var scenarios = map[string]scenario{
 	}}}},
 	"upgrades": {machines: []string{"fra1", "ams1", "nyc1"}, chapters: []chapter{{"docs/upgrades.md", []step{
 		{
-			at: "sudo rootctl upgrade rootd", do: (*reader).packagedCluster, replace: []string{".tar.gz", ".tar.gz --yes --watch 1s --settle 1s"},
-			until: "upgrade is complete|nothing to do",
+			at: "sudo rootctl upgrade rootd", do: (*reader).packagedCluster, until: "upgrade is complete|nothing to do",
+			replace: []string{"VERSION", "0.5.0", ".tar.gz", ".tar.gz --yes --watch 1s --settle 1s"},
 		},
 		{at: "sudo rootctl upgrade status", do: (*reader).losePower},
 		{at: "sudo rootctl upgrade --rollback", replace: []string{"--rollback", "--rollback --yes"}},
@@ -240,15 +244,19 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl join", on: "fra1"},
 			{at: "sudo rootctl second-cluster remove", not: "the next page needs Bob"},
 		}},
-		{"docs/disaster-recovery.md", []step{
+		{"docs/disaster-recovery.md#restore-into-a-running-cluster", []step{
 			{at: "sudo rootctl restore", replace: []string{"14:02", "'0s ago'"}, answers: "y"},
 			{at: "sudo rootctl restore", answers: "alice"},
+		}},
+		{"docs/disaster-recovery.md#recover-from-a-lost-quorum", []step{
 			{
 				at: "sudo systemctl stop rootd", do: func(r *reader) { r.join("tok1", "203.0.113.3:9993") },
 				before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done; ssh root@203.0.113.3 systemctl stop rootd",
 			},
 			{at: "sudo rootctl recover --dry-run"},
 			{at: "sudo rootctl recover", answers: "alice"},
+		}},
+		{"docs/disaster-recovery.md", []step{
 			{
 				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes"},
 				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
