@@ -5,22 +5,97 @@ import (
 	"testing"
 )
 
-// TestHelpFindsTheWordsOfTheField also keeps these words in the manual.
+// firstResult returns the first row that rootctl help prints for some words: the page, and the heading of the section.
+func firstResult(t *testing.T, words string) (page, heading string) {
+	t.Helper()
+	code, out, errs := call(t, append([]string{"help"}, strings.Fields(words)...)...)
+	rows := strings.Split(out, "\n")
+	if code != exitOK || len(rows) < 2 || !strings.HasPrefix(rows[0], "PAGE") {
+		t.Errorf("help %s lists no sections: exit code %d\n%s%s", words, code, out, errs)
+		return "", ""
+	}
+	page, heading, _ = strings.Cut(rows[1], " ")
+	return page, strings.TrimSpace(heading)
+}
+
+// TestHelpFindsTheWordsOfTheField searches for terms as the manuals of Tailscale and NetBird write them.
 func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 	for words, want := range map[string]string{
-		"OIDC":              "sign-in",
-		"keycloak":          "sign-in",
-		"point-in-time":     "disaster-recovery",
-		"high availability": "members",
-		"uninstall":         "install",
-		"reverse proxy":     "portal",
-		"exit node":         "gateways",
-		"ACL":               "policy",
-		"firewall":          "ports",
+		// Tailscale
+		"ACLs":            "policy",
+		"admin console":   "console",
+		"auth keys":       "invitations",
+		"DERP":            "relays",
+		"ephemeral nodes": "invitations",
+		"exit nodes":      "gateways",
+		"key expiry":      "sign-in",
+		"MagicDNS":        "services",
+		"NAT traversal":   "relays",
+		"split DNS":       "services",
+		"subnet routers":  "gateways",
+		"tags":            "policy",
+
+		// NetBird
+		"access control":              "policy",
+		"audit events":                "security",
+		"custom domains":              "portal",
+		"custom zones":                "services",
+		"Docker":                      "containers",
+		"Entra ID":                    "sign-in",
+		"firewalls":                   "ports",
+		"Grafana":                     "monitoring",
+		"high availability":           "members",
+		"Keycloak":                    "sign-in",
+		"Kubernetes":                  "containers",
+		"masquerade":                  "gateways",
+		"multi-factor authentication": "sign-in",
+		"overlapping routes":          "gateways",
+		"public API":                  "admin-api",
+		"relayed connections":         "relays",
+		"reverse proxy":               "portal",
+		"routing peers":               "gateways",
+		"session expiration":          "sign-in",
+		"setup keys":                  "invitations",
+		"single sign-on":              "sign-in",
+		"site-to-site":                "gateways",
+		"user roles":                  "admin-api",
+
+		// other words of the field
+		"device approval": "networks",
+		"OIDC":            "sign-in",
+		"point-in-time":   "disaster-recovery",
+		"symmetric NAT":   "relays",
+		"uninstall":       "install",
 	} {
-		code, out, errs := call(t, append([]string{"help"}, strings.Fields(words)...)...)
-		if code != exitOK || !strings.Contains(out, "\n"+want+" ") {
-			t.Errorf("help %s does not list the page %s: exit code %d\n%s%s", words, want, code, out, errs)
+		if page, heading := firstResult(t, words); page != want {
+			t.Errorf("help %s leads to %s (%s), want %s", words, page, heading, want)
+		}
+	}
+}
+
+func TestHelpSaysWhatRootdDoesNotDo(t *testing.T) {
+	for _, words := range []string{"Funnel", "MDM", "posture checks", "SCIM", "Taildrop", "Tailnet Lock", "Terraform provider"} {
+		if page, heading := firstResult(t, words); heading != "What rootd does not do" {
+			t.Errorf("help %s leads to %s (%s)", words, page, heading)
+		}
+	}
+}
+
+func TestPagesHaveNamesOfTheirOwn(t *testing.T) {
+	all, err := pages()
+	if err != nil {
+		t.Fatal(err)
+	}
+	exists := map[string]bool{}
+	for _, p := range all {
+		if exists[p.name] {
+			t.Errorf("two pages are called %s: add one to internalNames", p.name)
+		}
+		exists[p.name] = true
+	}
+	for term, name := range pageOfTerm {
+		if !exists[name] {
+			t.Errorf("the index leads %q to the page %s, which does not exist", term, name)
 		}
 	}
 }
