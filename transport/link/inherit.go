@@ -58,7 +58,7 @@ func (l *Link) retire() inheritedLink {
 	all, now := inheritedLink{Epoch: l.epoch}, l.now()
 	for _, m := range l.members.Load().all {
 		m.nextTry = math.MaxInt64
-		out := inheritedMember{ID: m.id, Name: m.String(), Epoch: m.epoch, Generation: m.generation, Silence: now - m.heardUDP.Load()}
+		out := inheritedMember{ID: m.id, Name: m.String(), Epoch: m.epoch, Generation: m.generation, Silence: m.udpSilence(now)}
 		if route := m.route.Load(); route != nil {
 			out.Endpoints = append(out.Endpoints, route.addr)
 		}

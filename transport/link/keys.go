@@ -490,7 +490,7 @@ func (l *Link) wantsExchange(m *member, now int64) bool {
 	if m.stream.Load() != nil {
 		timeout <<= min(m.silentExchanges, 5)
 	}
-	silent := now - max(m.heardUDP.Load(), s.created)
+	silent := min(m.udpSilence(now), now-s.created)
 	return s.rotate.Load() || now-s.created >= due || silent >= timeout
 }
 

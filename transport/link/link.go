@@ -9,7 +9,7 @@
 //
 // Probes measure for each endpoint of a member whether datagrams arrive, how long they take and how large they may be.
 // While datagrams do not arrive, relayed packets use a TCP connection (see stream.go). [Link.Stats] and
-// [Link.ListProblems] report all of this.
+// [Link.ListProblems] report all of this. attention.go decides which members are probed.
 //
 // Invariants:
 //   - A datagram that is not authentic, or a replay, changes a counter and nothing else. It is never answered.
@@ -75,6 +75,11 @@ type Options struct {
 	// Logger logs changes of state, never single packets. It may be nil.
 	Logger *slog.Logger
 
+	// Hub returns the member that exchanges datagrams with all others about once per ProbeInterval anyway. That may be this one; 0: none.
+	// While the hub is heard, other members are probed only in turn. asks is false while some members do not know questions about
+	// others (attention.go); the hub must be 0 then. Without Hub, all members are probed all the time.
+	Hub func() (member uint16, asks bool)
+
 	// ProbeInterval is the time between two probes of a path, default 1 s. A member from which nothing comes for three
 	// and a half of them is offered new keys.
 	ProbeInterval time.Duration
@@ -121,6 +126,9 @@ type Link struct {
 	closed, expectsKeys bool
 	wake                chan struct{} // holds a value when the maintenance loop should run at once
 
+	doubts  chan doubt    // to the maintenance loop
+	overdue chan struct{} // see [Link.Overdue]
+
 	counters    counterSet    // shared by goroutines that have no counters of their own
 	countersMu  sync.Mutex    // guards counterSets
 	counterSets []*counterSet // of senders and readers
@@ -132,6 +140,7 @@ func New(o Options) (*Link, error) {
 		return nil, fmt.Errorf("link: %w", err)
 	}
 	l := &Link{o: o, log: o.Logger, start: time.Now(), epoch: rand.Uint64(), wake: make(chan struct{}, 1)}
+	l.doubts, l.overdue = make(chan doubt, batchLen), make(chan struct{}, 1)
 	for _, c := range o.Conns {
 		if l.portOf(c.LocalAddr().Addr()) < 0 {
 			l.ports = append(l.ports, c)
@@ -157,6 +166,9 @@ func (o *Options) complete() error {
 	}
 	if o.Notified == nil {
 		o.Notified = func(uint16, byte, []byte) {}
+	}
+	if o.Hub == nil {
+		o.Hub = func() (uint16, bool) { return 0, false }
 	}
 	switch {
 	case o.Self == 0:
@@ -217,10 +229,13 @@ func (l *Link) now() int64 { return int64(time.Since(l.start)) + 1 }
 func (l *Link) deadAfter() time.Duration { return 3*l.o.ProbeInterval + l.o.ProbeInterval/2 }
 
 // wakeUp makes the maintenance loop run at once.
-func (l *Link) wakeUp() {
+func (l *Link) wakeUp() { signal(l.wake) }
+
+// signal puts a value into a channel that holds one, unless it has one already.
+func signal(c chan struct{}) {
 	select {
-	case l.wake <- struct{}{}:
-	default: // it is already woken
+	case c <- struct{}{}:
+	default:
 	}
 }
 

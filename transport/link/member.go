@@ -50,6 +50,16 @@ type member struct {
 	heard     atomic.Int64            // link's clock at the last authentic datagram or frame; 0: never
 	heardUDP  atomic.Int64            // the same for datagrams only
 	udpUnsure atomic.Bool             // our datagrams may not arrive: echoes return by TCP too
+	excused   atomic.Int64            // link's clock until which its silence does not count
+	witnessed atomic.Int64            // link's clock when another member last heard it; 0: none has said so
+	relayed   atomic.Bool             // a packet was relayed to it since the last turn
+
+	// These belong to the maintenance loop.
+	attention                  attention
+	probesBegin                bool  // in this turn
+	inUse                      bool  // relays may soon need its stream
+	probedAt                   int64 // link's clock
+	relayedUntil, doubtedUntil int64 // link's clock until which these are reasons for probes
 
 	// Guarded by the link's mutex.
 	sessions        []*session
@@ -247,9 +257,8 @@ const (
 func (m *member) diagnose(now int64, route condition) {
 	l, t := m.link, trouble(0)
 	lasting := int64(l.deadAfter())
-	heard, heardUDP := m.heard.Load(), m.heardUDP.Load()
 	// For a member without streams, a recent key exchange is the only sign that it is alive.
-	alive := heard > 0 && now-heard < lasting || m.agreed > 0 && now-m.agreed < 3*lasting
+	alive := m.heard.Load() > 0 && m.silence(now) < lasting || m.agreed > 0 && now-m.agreed < 3*lasting
 	if alive && m.sending.Load() != nil {
 		switch route {
 		case broken:
@@ -257,11 +266,11 @@ func (m *member) diagnose(now int64, route condition) {
 		case narrow:
 			t |= outNarrow
 		}
-		if now-max(heardUDP, m.epochSince) >= lasting {
+		if min(m.udpSilence(now), now-m.epochSince) >= lasting {
 			t |= inBlocked
 		}
 	}
-	m.udpUnsure.Store(route < good || now-heardUDP > int64(l.o.ProbeInterval*3/2))
+	m.udpUnsure.Store(route < good || m.udpSilence(now) > l.doubtAfter())
 	if t != m.trouble {
 		m.trouble, m.since = t, now
 	}

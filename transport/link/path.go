@@ -6,13 +6,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rootd/rootd/transport/loss"
 )
 
 // path is one UDP endpoint of a member, with the results of its probes: whether datagrams arrive, how long they
 // take, and how large they may be.
 //
 // Probes are sent once per interval. While an echo is overdue they are sent in each turn of the maintenance loop. So a
-// block is detected after 1 to 2 intervals, and so is the end of a block.
+// block is detected after 1 to 2 intervals, and so is the end of a block. On a path that loses packets, it takes more probes.
 //
 // Size: probes of all usual packet sizes are sent at the same time, and the largest one that is answered counts. Smaller
 // ones need no further tries, and it makes no difference whether a large one was refused by the system, refused by a router
@@ -31,8 +33,8 @@ type path struct {
 	srtt     time.Duration
 	mdev     time.Duration
 	last     time.Duration
-	recent   [recentTrips]time.Duration // ring of the last round trips; 0: none yet
-	next     int                        // index of the next entry in recent
+	recent   [recentTrips]trip // ring of the last round trips
+	next     int               // index of the next entry in recent
 
 	works     bool
 	mark      uint32 // sequence when works changed
@@ -49,11 +51,19 @@ type path struct {
 	testedAt int64 // link's clock at the first of tests
 }
 
-const (
-	recentTrips = 32 // number of round trips for RTT.Min
+// trip is one measured round trip. The zero value is none.
+type trip struct {
+	rtt time.Duration
+	at  int64 // link's clock
+}
 
-	lostProbes   = 4                // this many lost probes in a row mean that the path is broken
-	recentProbes = 16               // so does the loss of more than half of this many; judge counts them in a uint16
+const (
+	recentTrips = 32               // number of round trips for RTT.Min
+	recentTime  = 32 * time.Second // older ones do not count, except the one before the last
+
+	lostProbes   = 4                // this many lost probes in a row mean that a path without loss is broken
+	mostProbes   = 24               // the same, however much the path loses
+	recentProbes = 48               // a path is broken, too, if fewer than a third of this many are answered
 	inFlight     = 4                // the latest probes do not count as lost, because they may still be answered
 	firstStreak  = 4                // echoes in a row after which a broken path is used again
 	maxStreak    = 32               // the same for a path that breaks repeatedly
@@ -74,7 +84,7 @@ var sizes = [...]int{minSize, 1320, 1360, 1380, 1400, 1420, 1440, 1450, 1460, 14
 type RTT struct {
 	Smoothed  time.Duration // as in TCP (RFC 6298); 0 before the first echo
 	Deviation time.Duration // mean deviation, likewise
-	Min       time.Duration // shortest of the last 32, which ignores delays of single packets
+	Min       time.Duration // shortest of the last half minute, which ignores delays of single packets
 	Last      time.Duration
 	Loss      float64 // share of the last probes, up to 63, that were not answered, without the very last one
 	Probes    int     // number of these
@@ -111,7 +121,7 @@ func (p *path) echo(sequence uint32, sent, now int64) {
 		p.mdev += (max(p.srtt-rtt, rtt-p.srtt) - p.mdev) / 4
 		p.srtt += (rtt - p.srtt) / 8
 	}
-	p.last, p.recent[p.next] = rtt, rtt
+	p.last, p.recent[p.next] = rtt, trip{rtt, now}
 	p.next = (p.next + 1) % recentTrips
 }
 
@@ -120,9 +130,10 @@ func (p *path) rtt() RTT {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := RTT{Smoothed: p.srtt, Deviation: p.mdev, Min: p.last, Last: p.last}
-	for _, rtt := range p.recent {
-		if rtt > 0 {
-			r.Min = min(r.Min, rtt)
+	last, beforeLast := p.recent[(p.next+recentTrips-1)%recentTrips], p.recent[(p.next+recentTrips-2)%recentTrips]
+	for _, t := range p.recent {
+		if t.rtt > 0 && (t == beforeLast || time.Duration(last.at-t.at) <= recentTime) {
+			r.Min = min(r.Min, t.rtt)
 		}
 	}
 	if p.sequence > 1 {
@@ -133,6 +144,34 @@ func (p *path) rtt() RTT {
 	return r
 }
 
+// history returns the probes since the path began to work. The path is locked.
+func (p *path) history() loss.History {
+	return loss.History(^p.answered & (1<<min(p.sequence-p.mark, 64) - 1))
+}
+
+// mayBeLoss reports whether the path has missed too few probes to count as broken.
+func (p *path) mayBeLoss() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.works && !p.history().Failed(lostProbes, mostProbes)
+}
+
+// settled reports whether the path works, its last probe was answered, and its size needs no probes.
+func (p *path) settled(now int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.works && p.answered&1 != 0 && p.proven && p.rounds == 0 && p.tests == 0 && now < p.searchAt
+}
+
+// resume is called when probes begin after a pause. The path counts as silent only since the given time.
+func (p *path) resume(since int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.works {
+		p.echoAt = max(p.echoAt, since)
+	}
+}
+
 // judge decides from the echoes so far whether the path works. It returns true if the next probe should not wait for the
 // interval.
 func (p *path) judge(now int64, interval time.Duration) (hurry bool) {
@@ -141,8 +180,10 @@ func (p *path) judge(now int64, interval time.Duration) (hurry bool) {
 	silence := time.Duration(now - p.echoAt)
 	missed := bits.TrailingZeros64(p.answered)
 	if p.works {
-		lossy := p.sequence-p.mark >= recentProbes+inFlight && bits.OnesCount16(uint16(p.answered>>inFlight)) < recentProbes/2
-		if lossy || missed >= lostProbes && silence > 2*interval+p.srtt+4*p.mdev {
+		// With less loss than this, TCP would stall for seconds on the same line, and serve relayed packets worse.
+		answers := bits.OnesCount64(p.answered >> inFlight & (1<<recentProbes - 1))
+		lossy := p.sequence-p.mark >= recentProbes+inFlight && answers < recentProbes/3
+		if lossy || p.history().Failed(lostProbes, mostProbes) && silence > 2*interval+p.srtt+4*p.mdev {
 			if time.Duration(now-p.changedAt) > steadyTime {
 				p.breaks = 0
 			}
@@ -175,7 +216,7 @@ func (p *path) sizeProbes(now int64, interval time.Duration, probes []int) []int
 	if !p.works {
 		return probes
 	}
-	if p.tests >= lostProbes && time.Duration(now-p.testedAt) > interval+p.srtt+4*p.mdev {
+	if p.tests >= p.history().Needed(lostProbes, mostProbes) && time.Duration(now-p.testedAt) > interval+p.srtt+4*p.mdev {
 		p.search(now)
 	}
 	if p.rounds == 0 && now >= p.searchAt {

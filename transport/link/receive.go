@@ -191,6 +191,16 @@ func (l *Link) message(m *member, b []byte, now int64, t *counterSet) (in Inboun
 		if p := m.pathNumber(number); p != nil {
 			p.sizeEcho(size, now, l.o.ProbeInterval)
 		}
+	case typeDoubt:
+		if len(b) < doubtLen {
+			return in, false
+		}
+		l.noteDoubt(m, b[1:])
+	case typeHeard:
+		if len(b) < heardLen {
+			return in, false
+		}
+		l.noteWitness(b[1:], now)
 	default:
 		return in, false
 	}

@@ -56,6 +56,9 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 		add(&s.counters.TooLong, 1)
 		return ErrTooLong
 	}
+	if !m.relayed.Load() {
+		m.relayed.Store(true)
+	}
 	if to := m.detour.Load(); to != nil {
 		s.frame(to, relayHead(peer), relayLen, payload)
 		add(&s.counters.Relayed, 1)
@@ -100,6 +103,33 @@ func (s *Sender) Notify(member uint16, kind byte, body []byte) error {
 		return err
 	}
 	return s.datagram(k, at, h, notificationLen, body)
+}
+
+// NotifyUrgently queues a short notification that may arrive twice. While relays take TCP, it takes UDP too: if the cause is loss, TCP
+// stalls for seconds. Errors are those of Send.
+func (s *Sender) NotifyUrgently(member uint16, kind byte, body []byte) error {
+	m, err := s.member(member)
+	if err != nil {
+		return err
+	}
+	if len(body) > largeLen {
+		add(&s.counters.TooLong, 1)
+		return ErrTooLong
+	}
+	return s.bothWays(m, head{typeNotification, kind}, notificationLen, body)
+}
+
+// bothWays queues the first n bytes of h and the body in a datagram, and also for the stream if relays take that.
+func (s *Sender) bothWays(m *member, h head, n int, body []byte) error {
+	if to := m.detour.Load(); to != nil {
+		s.frame(to, h, n, body)
+	}
+	at := m.route.Load()
+	k, err := s.sessionFor(m, at)
+	if err != nil {
+		return err
+	}
+	return s.datagram(k, at, h, n, body)
 }
 
 // Flush sends what is queued. Datagrams that the system rejects are counted and lost, as on any network.

@@ -118,15 +118,14 @@ func (m *member) rtt() (rtt RTT) {
 	return rtt
 }
 
-// Silence returns how long nothing has come from a member, neither by UDP nor by TCP. It returns false if it is not a
-// member or nothing ever came.
+// Silence returns how long nothing has come from a member, neither by UDP nor by TCP. Time in which nothing was expected of the member does
+// not count. It returns false if it is not a member or nothing ever came.
 func (l *Link) Silence(member uint16) (time.Duration, bool) {
 	m := l.members.Load().get(member)
 	if m == nil {
 		return 0, false
 	}
-	heard := m.heard.Load()
-	return time.Duration(l.now() - heard), heard > 0
+	return time.Duration(m.silence(l.now())), m.heard.Load() > 0
 }
 
 // ListProblems returns a problem for each member to or from which UDP is blocked: what is wrong, and how to fix it.
@@ -165,9 +164,7 @@ func (m *member) stats(now int64) MemberStats {
 	if k := m.sending.Load(); k != nil {
 		s.Ready, s.Generation, s.KeyAge = true, k.generation, time.Duration(now-k.created)
 	}
-	if heard := m.heard.Load(); heard > 0 {
-		s.Alive = time.Duration(now-heard) < m.link.deadAfter()
-	}
+	s.Alive = m.heard.Load() > 0 && time.Duration(m.silence(now)) < m.link.deadAfter()
 	at := m.route.Load()
 	if at != nil {
 		s.Route = at.addr

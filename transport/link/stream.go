@@ -169,8 +169,11 @@ func (l *Link) detach(s *stream) {
 func (m *member) beat(now int64) {
 	interval := int64(m.link.o.ProbeInterval)
 	every := beatEvery * interval
-	if m.udpUnsure.Load() {
+	switch {
+	case m.udpUnsure.Load():
 		every = interval
+	case !m.inUse:
+		every = quietBeats * interval
 	}
 	k := m.sending.Load()
 	for _, s := range m.streams {
@@ -297,13 +300,6 @@ func (q *queue) init() {
 	q.filled, q.urgent = make(chan struct{}, 1), make([]byte, 0, controlLen)
 }
 
-func (q *queue) signal() {
-	select {
-	case q.filled <- struct{}{}:
-	default:
-	}
-}
-
 // control queues a frame that is the first n bytes of h. If there is no room, it is lost: there will be another one.
 func (q *queue) control(h head, n int) {
 	q.mu.Lock()
@@ -311,7 +307,7 @@ func (q *queue) control(h head, n int) {
 		q.urgent = append(binary.BigEndian.AppendUint16(q.urgent, uint16(n)), h[:n]...)
 	}
 	q.mu.Unlock()
-	q.signal()
+	signal(q.filled)
 }
 
 // put queues frames, at most chunkLen bytes. It returns how many older frames were dropped.
@@ -327,7 +323,7 @@ func (q *queue) put(frames []byte) (dropped int) {
 	copy(q.ring, frames[copy(q.ring[end:], frames):])
 	q.used += len(frames)
 	q.mu.Unlock()
-	q.signal()
+	signal(q.filled)
 	return dropped
 }
 

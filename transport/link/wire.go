@@ -31,6 +31,8 @@ import "encoding/binary"
 //	6 probe         path (1), sequence (4), time (8): only the sender interprets them
 //	7 echo          path, sequence, time as they came
 //	8 session       the receiver's index of a session (4): the sender has its keys. On streams only
+//	9 doubt         member (2): the sender misses it. Since feature level 6
+//	10 heard        member (2), milliseconds since the sender heard it (2): the answer to a doubt
 //
 // On a stream, TCP and TLS replace the header and the tag. A frame is a length (2) and as many bytes: type and body.
 // Types 2 and 4 do not occur there. Echoes may return on a stream although the probe came in a datagram.
@@ -49,6 +51,8 @@ const (
 	typeProbe        = 6
 	typeEcho         = 7
 	typeSession      = 8
+	typeDoubt        = 9
+	typeHeard        = 10
 
 	// Bytes of each type before the payload, type included.
 	relayLen        = 1 + 5
@@ -58,6 +62,8 @@ const (
 	sizeEchoLen     = 1 + 4 + 1
 	probeLen        = 1 + 1 + 4 + 8
 	sessionLen      = 1 + 4
+	doubtLen        = 1 + 2
+	heardLen        = 1 + 2 + 2
 
 	frameLen = 2 // of a frame's length
 	maxFrame = relayLen + MaxPayload
@@ -99,6 +105,19 @@ func sizeEchoHead(id uint32) (h head) {
 func sessionHead(index uint32) (h head) {
 	h[0] = typeSession
 	binary.BigEndian.PutUint32(h[1:], index)
+	return h
+}
+
+func doubtHead(member uint16) (h head) {
+	h[0] = typeDoubt
+	binary.BigEndian.PutUint16(h[1:], member)
+	return h
+}
+
+func heardHead(member, msAgo uint16) (h head) {
+	h[0] = typeHeard
+	binary.BigEndian.PutUint16(h[1:], member)
+	binary.BigEndian.PutUint16(h[3:], msAgo)
 	return h
 }
 

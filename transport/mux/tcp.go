@@ -8,12 +8,13 @@ import (
 
 // These settings detect a dead connection, with or without unacknowledged data.
 const (
+	keepAliveAfter = 30 * time.Second // each pair of members has idle connections, and each probe costs a hundred bytes
 	keepAliveEvery = 5 * time.Second
 	keepAliveTries = 3
 	UserTimeout    = 15 * time.Second // closes a connection with unacknowledged data; Linux only
 )
 
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: keepAliveEvery, Interval: keepAliveEvery, Count: keepAliveTries}
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: keepAliveAfter, Interval: keepAliveEvery, Count: keepAliveTries}
 
 // ListenTCP listens on host:port; an empty host means all addresses of both families. On Linux the listener also opens while no
 // interface has the address, and works as soon as one has it.
