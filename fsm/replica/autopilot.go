@@ -141,6 +141,8 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 			stats := ServerStats{LastContact: -1} // without an answer it is unhealthy
 			if string(id) == p.opts.Replica.opts.ID {
 				stats = p.opts.Replica.ServerStats()
+			} else if known, ok := p.opts.Replica.knownStats(id); ok {
+				stats = known
 			} else if got, err := p.opts.Stats(ctx, string(id), string(s.Address)); err == nil {
 				stats = got
 			}

@@ -23,8 +23,9 @@ func (t *transport) awaitContact(id raft.ServerID, term uint64) {
 	if now == nil {
 		return
 	}
+	t.withFollower(id, func(f *followerContact) { f.failed = failed })
 	isServer := func(s raft.Server) bool { return s.ID == id }
-	for tick := time.Tick(contactEvery); !t.lastAnswer(id).After(failed); {
+	for tick := time.Tick(contactEvery); !t.contactWith(id).answered.After(failed); {
 		leads := now.node.State() == raft.Leader && now.node.CurrentTerm() == term
 		removed := !slices.ContainsFunc(now.node.GetConfiguration().Configuration().Servers, isServer)
 		transfers := time.Since(time.UnixMilli(t.transferMS.Load())) < transferFor

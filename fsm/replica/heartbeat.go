@@ -42,6 +42,7 @@ func changesNothing(heartbeatTerm, current, announced uint64, state raft.RaftSta
 
 // SetHeartbeatHandler implements [raft.Transport].
 func (t *transport) SetHeartbeatHandler(fastPath func(raft.RPC)) {
+	t.fastPath.Store(&fastPath)
 	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if t.replica.Trouble() != nil {
 			t.respond(rpc)

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -43,7 +44,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	}
 	p := &pipeline{
 		inner: inner, follower: id, transport: t, replica: t.replica,
-		answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), next: t.lastAccepted(id),
+		answers: make(chan raft.AppendFuture), sending: make(chan struct{}, 1), next: t.contactWith(id).accepted,
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background()) //nolint:forbidigo // Raft passes no context, and calls Close
 	p.helpers.Go(p.keepSendingEarly)
@@ -87,14 +88,18 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 	return p.send(&message, resp)
 }
 
-// rest holds back a message without entries while the log ends at the given index, for up to a second. Raft sends up to twenty a second,
-// only to tell the commit index, which notices do here. Heartbeats take another way.
+// rest holds back a message without entries while the log ends at the given index, for a second or longer. Raft sends up to twenty a
+// second, only to tell the commit index, which notices do here. Heartbeats take another way.
 func (p *pipeline) rest(last uint64) {
 	now := p.replica.run.Load()
 	if now == nil || p.transport.transfers.isDraining(p.follower) {
 		return
 	}
-	for tick := wait.NextTick(wait.Rest); ; {
+	pause := wait.UntilTick(wait.Rest)
+	if p.transport.datagrams() != nil { // otherwise the answers help to keep the lease while a heartbeat is retransmitted
+		pause = idleMessageAfter
+	}
+	for tick := time.After(pause); ; {
 		appending := p.replica.toSend.Next()
 		writing := p.replica.beingWritten() // before the bounds, which rise first
 		if _, end := p.replica.stores.disk.bounds(); len(writing) > 0 || end != last {
@@ -115,6 +120,7 @@ func (p *pipeline) send(message *raft.AppendEntriesRequest, resp *raft.AppendEnt
 	message.LeaderCommitIndex = max(message.LeaderCommitIndex, p.replica.commitIndexIn(message.Term))
 	p.next = afterMessage(message)
 	message.LeaderCommitIndex = p.next.LeaderCommitIndex
+	p.transport.noteMessage(p.follower)
 	return p.inner.AppendEntries(message, resp)
 }
 
@@ -167,6 +173,9 @@ func (p *pipeline) passAnswers() {
 			return
 		}
 		accepted, entries := answer.Response().Success, answer.Request().Entries
+		if accepted {
+			p.transport.noteAnswer(p.follower, answer.Request(), answer.Response())
+		}
 		if accepted && entries == nil { // Raft's own messages have an empty list
 			continue
 		}

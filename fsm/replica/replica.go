@@ -99,6 +99,9 @@ type Options struct {
 	// certain. nil: there is no other member.
 	Forward func(ctx context.Context, entry []byte) (fsm.Response, error)
 
+	// Datagrams carries heartbeats beside the transport (datagrams.go). nil: nothing does.
+	Datagrams Datagrams
+
 	// EntryTime returns the steady time, in ms, that this member stamps on an entry as leader. nil: it follows the machine's clock.
 	EntryTime func(ctx context.Context) int64
 
@@ -120,7 +123,8 @@ type Replica struct {
 	check     fsm.Checker
 	reads     confirmations
 	damage    damageFound
-	outage    outage // belongs to the goroutine of Run
+	outage    outage    // belongs to the goroutine of Run
+	distances distances // the same
 	sizes     logSizes
 	progress
 }
@@ -393,8 +397,8 @@ func (r *Replica) noteCommit(commit uint64) error {
 }
 
 // watchPeriod returns how often [Replica.watch] looks.
-func (r *Replica) watchPeriod(node *raft.Raft) time.Duration {
-	if node.State() == raft.Leader && len(r.opts.FSM.View().State().Voters.Servers) == 1 {
+func watchPeriod(node *raft.Raft, lease leaseChange) time.Duration {
+	if _, leader := node.LeaderWithID(); leader != "" && lease.due.IsZero() {
 		return wait.Rest
 	}
 	return noteInterval
@@ -405,7 +409,7 @@ func (r *Replica) watch(ctx context.Context, node *raft.Raft, running Timing) en
 	var lease leaseChange
 	began := time.Now()
 	led := false
-	for wait.Tick(ctx, r.watchPeriod(node)) {
+	for wait.Tick(ctx, watchPeriod(node, lease)) {
 		if node.State() == raft.Shutdown || r.expelled(node, began) {
 			return removed
 		}

@@ -87,7 +87,9 @@ func (r *Replica) electionRTT(st *fsm.State) time.Duration {
 			living = append(living, id)
 		}
 	}
-	rtt := trips.forElection(self, voters, living)
+	// The timeouts are ten round trips, so they bear a queue that doubles the way to a quorum.
+	toQuorum := trips.toNearest(self, living, len(voters)/2+1)
+	rtt := max(r.distances.update(trips, time.Now()).forElection(self, voters, living), toQuorum/2)
 	if r.outage.long {
 		// Without a leader the log cannot show which voters have died, so any of them may be needed. That includes one whose promotion is
 		// not committed.

@@ -13,8 +13,7 @@ import (
 )
 
 const (
-	successionEvery = 100 * time.Millisecond // between looks at the last contact with the leader
-	successionCalm  = 250 * time.Millisecond // the same while its heartbeats come
+	successionEvery = 100 * time.Millisecond // between looks at the last contact with a silent leader
 	askVotersWithin = time.Second
 )
 
@@ -27,7 +26,7 @@ const (
 func (m *Membership) RunSuccession(ctx context.Context) error {
 	r := m.opts.Replica
 	var last reign
-	for wait.Tick(ctx, r.successionPeriod()) {
+	for wait.For(ctx, r.successionPause()) {
 		node := r.node()
 		if node == nil || r.Trouble() != nil || node.State() == raft.Leader {
 			last = reign{}
@@ -48,16 +47,18 @@ func (m *Membership) RunSuccession(ctx context.Context) error {
 	return nil
 }
 
-// successionPeriod returns how often a member looks at its last contact with the leader. No lease is shorter than twice the calm period.
-func (r *Replica) successionPeriod() time.Duration {
-	switch node := r.node(); {
-	case node == nil:
-	case node.State() == raft.Leader:
-		return wait.Rest
-	case time.Since(node.LastContact()) < successionCalm:
-		return successionCalm
+// successionPause returns the time until the next look at the last contact with the leader. Nothing is due before its lease has passed.
+func (r *Replica) successionPause() time.Duration {
+	node := r.node()
+	if node == nil {
+		return wait.UntilTick(successionEvery)
 	}
-	return successionEvery
+	pause := wait.UntilTick(wait.Rest)
+	if node.State() == raft.Leader {
+		return pause
+	}
+	leaseLeft := r.now.Load().Lease - time.Since(node.LastContact())
+	return min(pause, max(leaseLeft, wait.UntilTick(successionEvery)))
 }
 
 // reign is the leader that this member has followed last.

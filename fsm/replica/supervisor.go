@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -21,21 +23,30 @@ type SupervisorOptions struct {
 
 	// Self returns the report about this member, false if there is none yet.
 	Self func() (fsm.HealthReport, bool)
+	// Reached reports whether another member reaches one whose reports are missing. nil: none is asked.
+	Reached func(context.Context, table.MemberID) bool
 }
 
 const (
-	// healthInterval is the time between two health entries. Members should report at least twice as often.
+	// healthInterval is the time between two health entries. Members should report more often.
 	healthInterval = 5 * time.Second
-	reportOverdue  = 3 * time.Second
+	reportOverdue  = 4500 * time.Millisecond // members report at least every four seconds
+	firstEntry     = 3 * time.Second         // after an election; members report to a new leader within two seconds
+
+	// excusedFactor times member_down_after is how long a member may stay up while only others reach it.
+	excusedFactor = 10
 
 	// Each entry costs every member a write to its disk. So there are fewer while they would tell nothing new.
 	idleInterval  = 15 * time.Second
 	aloneInterval = time.Minute
-	idleAfter     = time.Minute // without another entry
+	idleAfter     = time.Minute // see activity
 )
 
 // Supervisor watches the members, at the leader. It puts their reports into the log, many in one entry. It declares members down that have
 // been silent for the setting member_down_after, by the time in the log.
+//
+// If only the link between a member and the leader is down, the member still serves its devices, and a failover would do more harm than
+// the wait. So it stays up for some minutes while another member reaches it, unless it misses a change of who has access.
 //
 // Members need a while to find a new leader. So it declares no member down before it has led for member_down_after.
 //
@@ -46,7 +57,18 @@ type Supervisor struct {
 
 	mu      sync.Mutex
 	reports map[table.MemberID]received // since the last entry; guarded by mu
+
+	// accessSeen is the state at the last look in which each member had reported. It belongs to the goroutine of Run.
+	accessSeen map[table.MemberID]access
 }
+
+// access identifies the networks and access rules of a state.
+type access struct {
+	networks *network.Set
+	rules    fsm.AccessVersion
+}
+
+func accessOf(s *fsm.State) access { return access{s.Networks, s.AccessVersion()} }
 
 // received is a report, and when it came.
 type received struct {
@@ -56,7 +78,7 @@ type received struct {
 
 // NewSupervisor returns a supervisor.
 func NewSupervisor(o SupervisorOptions) *Supervisor {
-	return &Supervisor{opts: o, log: orDiscard(o.Logger), reports: make(map[table.MemberID]received)}
+	return &Supervisor{opts: o, log: orDiscard(o.Logger), reports: make(map[table.MemberID]received), accessSeen: map[table.MemberID]access{}}
 }
 
 // Report takes a member's report about itself. The latest one counts. It has no effect at a member that does not lead.
@@ -81,9 +103,10 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			continue
 		case leads.IsZero():
 			leads, last = now, time.Time{}
+			clear(s.accessSeen)
 		}
 		const early = time.Second / 2 // ticks are not exact
-		if now.Sub(leads) < reportOverdue-early || now.Sub(last) < s.interval(isIdle)-early {
+		if now.Sub(leads) < firstEntry-early || now.Sub(last) < s.interval(isIdle)-early {
 			continue
 		}
 		last = now
@@ -93,6 +116,7 @@ func (s *Supervisor) Run(ctx context.Context) error {
 			}
 			continue
 		}
+		s.noteAccess()
 		if now.Sub(leads) >= s.opts.View.State().Settings.MemberDownAfter {
 			s.declare(ctx)
 		}
@@ -100,17 +124,29 @@ func (s *Supervisor) Run(ctx context.Context) error {
 	return nil
 }
 
-// activity notices when the log has an entry other than one of health.
+// activity notices when the log has an entry other than one of health. The next health entry then follows soon, because members compare
+// their states after it. The start of a member and a change of a record keep the log active for longer: their age is measured by health
+// entries.
 type activity struct {
 	lastChange uint64
-	changed    time.Time
+	epochs     int // sum of all
+	records    *record.Set
+	until      time.Time
 }
 
 func (a *activity) isIdle(view *fsm.View, now time.Time) bool {
-	if index := view.LastChange(); index != a.lastChange {
-		a.lastChange, a.changed = index, now
+	state, index, epochs := view.State(), view.LastChange(), 0
+	for i := range state.Members {
+		epochs += int(state.Members[i].Epoch)
 	}
-	return now.Sub(a.changed) >= idleAfter
+	switch soon := now.Add(healthInterval); {
+	case epochs != a.epochs, state.Records != a.records:
+		a.until = now.Add(idleAfter)
+	case index != a.lastChange && soon.After(a.until):
+		a.until = soon
+	}
+	a.lastChange, a.epochs, a.records = index, epochs, state.Records
+	return !now.Before(a.until)
 }
 
 // interval returns the time between the last health entry and the next.
@@ -136,23 +172,33 @@ func (s *Supervisor) hasNews(state *fsm.State) bool {
 	for i := range state.Members {
 		m := &state.Members[i]
 		r := s.reports[m.ID]
-		if m.Status == fsm.StatusUp && (time.Since(r.at) > reportOverdue || m.Health == nil || differs(m.Health, &r.report)) {
+		if m.Status == fsm.StatusUp && (time.Since(r.at) > reportOverdue || ReportDiffers(m.Health, &r.report)) {
 			return true
 		}
 	}
 	return false
 }
 
-// differs reports whether two reports differ by more than noise in something that members act on.
-func differs(a, b *fsm.HealthReport) bool {
-	const loadNoise, rttNoise = 50, 2000 // ‰, µs
-	distance := func(x, y uint32) uint32 { return max(x, y) - min(x, y) }
-	sameProbe := func(p, q fsm.Probe) bool {
-		return p.Member == q.Member && p.Asked == q.Asked && p.Answered == q.Answered && distance(p.RTT, q.RTT) <= rttNoise+p.RTT/10
+// ReportDiffers reports whether a report differs from the one in the log, which may be nil, by more than noise in something that members
+// act on.
+func ReportDiffers(logged, now *fsm.HealthReport) bool {
+	const loadNoise = 50 // ‰
+	if logged == nil {
+		return true
 	}
-	sameLoad := distance(uint32(a.Load), uint32(b.Load)) <= loadNoise && a.Sessions == b.Sessions
-	return a.Epoch != b.Epoch || a.Geo != b.Geo || !sameLoad || !slices.EqualFunc(a.Probes, b.Probes, sameProbe)
+	sameLoad := difference(uint32(logged.Load), uint32(now.Load)) <= loadNoise && logged.Sessions == now.Sessions
+	return logged.Epoch != now.Epoch || logged.Geo != now.Geo || !sameLoad || ProbesDiffer(logged.Probes, now.Probes)
 }
+
+// ProbesDiffer is [ReportDiffers] for the probes of the reports.
+func ProbesDiffer(logged, now []fsm.Probe) bool {
+	const rttNoise = 2000 // µs
+	return !slices.EqualFunc(logged, now, func(p, q fsm.Probe) bool {
+		return p.Member == q.Member && p.Asked == q.Asked && p.Answered == q.Answered && difference(p.RTT, q.RTT) <= rttNoise+p.RTT/10
+	})
+}
+
+func difference(x, y uint32) uint32 { return max(x, y) - min(x, y) }
 
 func (s *Supervisor) collect(ctx context.Context) error {
 	if h, ok := s.opts.Self(); ok {
@@ -199,6 +245,21 @@ func (s *Supervisor) giveBack(taken map[table.MemberID]received) {
 	}
 }
 
+// noteAccess notes the present access for the members that have just reported.
+func (s *Supervisor) noteAccess() {
+	st := s.opts.View.State()
+	for i := range st.Members {
+		if m := &st.Members[i]; st.Silence(m) == 0 {
+			s.accessSeen[m.ID] = accessOf(st)
+		}
+	}
+}
+
+// mayExcuse reports whether a member without reports may stay up, if another member reaches it.
+func mayExcuse(silence, downAfter time.Duration, missesAccess bool) bool {
+	return !missesAccess && silence < excusedFactor*downAfter
+}
+
 // declare declares members down that have been silent for too long.
 func (s *Supervisor) declare(ctx context.Context) {
 	st := s.opts.View.State()
@@ -206,6 +267,10 @@ func (s *Supervisor) declare(ctx context.Context) {
 		m := &st.Members[i]
 		silence := st.Silence(m)
 		if m.Status != fsm.StatusUp || silence < st.Settings.MemberDownAfter {
+			continue
+		}
+		missesAccess := s.accessSeen[m.ID] != accessOf(st)
+		if s.opts.Reached != nil && mayExcuse(silence, st.Settings.MemberDownAfter, missesAccess) && s.opts.Reached(ctx, m.ID) {
 			continue
 		}
 		if err := proposeOnce(ctx, s.opts.Log, &fsm.MemberDown{ID: m.ID, Epoch: m.Epoch}); err != nil {

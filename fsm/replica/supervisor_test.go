@@ -144,9 +144,13 @@ func TestIdleClusterReportsSeldom(t *testing.T) {
 		}
 		c.must(newPeer(1))
 		c.taken()
+		c.reporting(s, 6*time.Second)
+		if len(c.taken()) == 0 {
+			t.Error("no entry soon after a change")
+		}
 		c.reporting(s, time.Minute)
-		if n := len(c.taken()); n < 11 {
-			t.Errorf("%d entries in the minute after a change", n)
+		if n := len(c.taken()); n > 5 {
+			t.Errorf("%d entries in the minute after that", n)
 		}
 	})
 }

@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/fsm/table"
 )
 
 // Timing is Raft's timeouts. A leader steps down when a quorum has not answered for Lease. A follower starts an election when it has not
@@ -74,6 +77,32 @@ func (p *pacer) next(rtt time.Duration, now time.Time) Timing {
 		p.timing, p.faster = want, time.Time{}
 	}
 	return p.timing
+}
+
+// distances are the round trips between members without passing queues. A queue must not change the timing, because that costs a transfer
+// of the leadership.
+type distances struct {
+	trips  roundTrips
+	longer map[[2]table.MemberID]time.Time // since when the reports are longer
+}
+
+// update takes the latest reports. It follows a shorter round trip at once, and a longer one when that has lasted for easeAfter.
+func (d *distances) update(reported roundTrips, now time.Time) roundTrips {
+	if d.trips == nil {
+		d.trips, d.longer = roundTrips{}, map[[2]table.MemberID]time.Time{}
+	}
+	maps.DeleteFunc(d.trips, func(pair [2]table.MemberID, _ time.Duration) bool { return reported[pair] == 0 })
+	for pair, rtt := range reported {
+		known, since := d.trips[pair], d.longer[pair]
+		switch {
+		case known == 0, rtt <= known+known/10, !since.IsZero() && now.Sub(since) >= easeAfter:
+			d.trips[pair] = rtt
+			delete(d.longer, pair)
+		case since.IsZero():
+			d.longer[pair] = now
+		}
+	}
+	return d.trips
 }
 
 // retimeDelay is the longest delay, random at each member, before a member changes its lease. So they do not restart Raft all at once.

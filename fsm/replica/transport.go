@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -41,9 +42,41 @@ type transport struct {
 
 	transferMS atomic.Int64 // when the last transfer of the leadership began: see awaitContact
 
-	mu       sync.Mutex                                  // guards the following
-	heard    map[raft.ServerID]time.Time                 // when a server last answered this leader
-	accepted map[raft.ServerID]raft.AppendEntriesRequest // where the next pipeline to a server begins
+	fastPath atomic.Pointer[func(raft.RPC)] // Raft's handler of heartbeats; nil before its first start
+
+	mu        sync.Mutex // guards the following, and the values of the maps
+	followers map[raft.ServerID]*followerContact
+	awaited   map[heartbeatKey]chan struct{} // heartbeats in datagrams; closed by the answer
+	numbered  uint32                         // of the last one
+}
+
+// followerContact is what this member has heard of a server while it led.
+type followerContact struct {
+	answered time.Time                 // its last answer on a connection
+	asked    time.Time                 // the first message on a connection since then; zero: none
+	failed   time.Time                 // the last message to it that failed
+	accepted raft.AppendEntriesRequest // where the next pipeline to it begins
+	matched  uint64                    // the last entry that it has confirmed
+
+	confirmed  time.Time     // its last answer in a datagram
+	roundTrip  time.Duration // of the last datagram that was not repeated
+	connecting bool          // a heartbeat that accompanies datagrams is under way on a connection
+}
+
+// withFollower calls f with the lock held.
+func (t *transport) withFollower(id raft.ServerID, f func(*followerContact)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.followers[id] == nil {
+		t.followers[id] = &followerContact{}
+	}
+	f(t.followers[id])
+}
+
+// contactWith returns a copy of what is known of a server.
+func (t *transport) contactWith(id raft.ServerID) (contact followerContact) {
+	t.withFollower(id, func(f *followerContact) { contact = *f })
+	return contact
 }
 
 // heardLeader is a leader that sent a heartbeat while Raft waited for the disk.
@@ -60,7 +93,7 @@ var (
 func newTransport(t raft.Transport, r *Replica) *transport {
 	return &transport{
 		Transport: t, replica: r, inbox: make(chan raft.RPC), closed: make(chan struct{}), terms: newTermGate(),
-		heard: map[raft.ServerID]time.Time{}, accepted: map[raft.ServerID]raft.AppendEntriesRequest{},
+		followers: map[raft.ServerID]*followerContact{}, awaited: map[heartbeatKey]chan struct{}{},
 	}
 }
 
@@ -91,21 +124,18 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	if err := t.mayLead(); err != nil {
 		return err
 	}
+	if isHeartbeat(args) {
+		return t.heartbeat(id, to, args, resp)
+	}
 	offered := len(args.Entries)
 	shorten(args)
 	endsRound := len(args.Entries) == offered && offered < maxAppendEntries // otherwise Raft sends more at once
-	heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0
-	if err := t.Transport.AppendEntries(id, to, args, resp); err != nil {
-		if !heartbeat {
-			t.awaitContact(id, args.Term)
-		}
+	if err := t.call(id, to, args, resp); err != nil {
+		t.awaitContact(id, args.Term)
 		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.heard[id] = time.Now()
-	if resp.Success && !heartbeat {
-		t.accepted[id] = afterMessage(args)
+	if resp.Success {
+		t.withFollower(id, func(f *followerContact) { f.accepted = afterMessage(args) })
 		if endsRound {
 			t.transfers.countRound(id)
 		}
@@ -113,16 +143,45 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, args 
 	return nil
 }
 
-func (t *transport) lastAccepted(id raft.ServerID) raft.AppendEntriesRequest {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.accepted[id]
+func isHeartbeat(m *raft.AppendEntriesRequest) bool {
+	return m.PrevLogEntry == 0 && len(m.Entries) == 0
 }
 
+// call sends a message on a connection, and waits for the answer.
+func (t *transport) call(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	t.noteMessage(id)
+	err := t.Transport.AppendEntries(id, to, args, resp)
+	if err == nil {
+		t.noteAnswer(id, args, resp)
+	}
+	return err
+}
+
+// noteMessage records that an answer on a connection is awaited.
+func (t *transport) noteMessage(id raft.ServerID) {
+	t.withFollower(id, func(f *followerContact) { f.asked = cmp.Or(f.asked, time.Now()) })
+}
+
+// noteAnswer records an answer that came on a connection.
+func (t *transport) noteAnswer(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	t.withFollower(id, func(f *followerContact) {
+		f.answered, f.asked = time.Now(), time.Time{}
+		switch {
+		case !resp.Success:
+			f.matched = 0
+		case !isHeartbeat(args):
+			f.matched = afterMessage(args).PrevLogEntry
+		}
+	})
+}
+
+// lastAnswer returns when a server last answered this leader, in any way.
 func (t *transport) lastAnswer(id raft.ServerID) time.Time {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.heard[id]
+	contact := t.contactWith(id)
+	if contact.confirmed.After(contact.answered) {
+		return contact.confirmed
+	}
+	return contact.answered
 }
 
 // shorten removes entries from the end of a message that is too long.
@@ -166,7 +225,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, args *ra
 		*resp = answer
 		return err
 	case <-time.After(t.replica.now.Load().Lease):
-		return errors.New("no answer")
+		return errNoAnswer
 	}
 }
 
