@@ -165,6 +165,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	c.timekeeper = &timekeeper{self: &c.self, reading: make(chan struct{}, 1)}
 	var transport raft.Transport
 	var forward func(context.Context, []byte) (fsm.Response, error)
+	var datagrams replica.Datagrams
 	if o.Ports == nil {
 		_, transport = raft.NewInmemTransport(raft.ServerAddress(c.self.name))
 		c.Authority = &Authority{self: c.self, dir: o.Dir}
@@ -173,6 +174,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 			return nil, err
 		}
 		transport, forward = c.Network.raft, c.Log.forward
+		datagrams = newRaftDatagrams(c.self.view, c.Presence, c.Network.Link)
 		defer func() {
 			if err != nil {
 				_ = c.Network.raft.Close() // otherwise the replica closes it
@@ -182,6 +184,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	err = c.openLog(ctx, replica.Options{
 		Dir: o.Dir.RaftDir(), ID: fmt.Sprint(c.self.id), FSM: c.FSM, Transport: transport, Forward: forward, Logger: o.Logger,
 		Bootstrap: o.Dir.Meta.Founds(), EntryTime: c.timekeeper.entryTime, Applied: before.Applied, MayGrow: o.Ports != nil,
+		Datagrams: datagrams,
 	})
 	if errors.Is(err, fsm.ErrTooNew) {
 		return nil, &Hinted{err, newerHint}
@@ -260,7 +263,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 			}
 			return n.Mux.Dial(ctx, mux.Link, at.Address, at.ID)
 		},
-		Handler: n.delivered, Notified: n.notified,
+		Handler: n.delivered, Notified: c.notified, Hub: c.linkHub,
 	})
 	callLink.Handle(c.Calls, func(_ context.Context, from pki.Peer, offer []byte) ([]byte, error) {
 		return n.Link.HandleOffer(uint16(from.ID), offer)
@@ -353,9 +356,11 @@ func (c *Cluster) makeParts() {
 		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
 		reachability: &reachability{self: s, reported: map[table.MemberID]time.Time{}},
 	}
-	c.supervisor = replica.NewSupervisor(replica.SupervisorOptions{View: s.view, Log: c.Replica, Logger: s.logger, Self: c.health.latest})
-	c.health.supervisor, c.Witnesses.health = c.supervisor, c.health
 	c.detector = &detector{self: s, link: c.Network.Link, began: map[table.MemberID]seen{}}
+	c.supervisor = replica.NewSupervisor(replica.SupervisorOptions{
+		View: s.view, Log: c.Replica, Logger: s.logger, Self: c.health.latest, Reached: c.detector.othersReach,
+	})
+	c.health.supervisor, c.Witnesses.health = c.supervisor, c.health
 	c.Log.handleCalls()
 	c.Authority.handleCalls()
 	c.Votes.handleCalls()

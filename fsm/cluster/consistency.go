@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,8 @@ import (
 const (
 	callHash       Call[None, hashes] = "hash/1" // one hash for every [fsm.HashInterval] entries; only the previous release calls it
 	callRecentHash Call[None, hashes] = "hash/2" // [fsm.FSM.RecentHashes]
+
+	callHashAt Call[uint64, hashes] = "hash-at/1" // the recent hash of one index, if there is one; since quietLevel
 
 	checkEvery   = 10 * time.Second
 	recheckEvery = 2 * time.Second // until the state is known to be right
@@ -120,6 +123,10 @@ type ConsistencyChecker struct {
 
 	latest  atomic.Pointer[verdict]                            // of the last check that found a common index
 	repairs atomic.Pointer[map[table.MemberID]*datadir.Repair] // of the other members, as they last reported them
+
+	// These belong to the goroutine of run.
+	turn   int      // of the spot checks
+	epochs []uint16 // of the members, when all were last asked
 }
 
 func newConsistencyChecker(c *Cluster) *ConsistencyChecker {
@@ -129,6 +136,10 @@ func newConsistencyChecker(c *Cluster) *ConsistencyChecker {
 	})
 	callRecentHash.Handle(c.Calls, func(context.Context, pki.Peer, None) (hashes, error) {
 		return hashes{Version: version, Hashes: c.FSM.RecentHashes(), Repair: c.repair.Load()}, nil
+	})
+	callHashAt.Handle(c.Calls, func(_ context.Context, _ pki.Peer, index uint64) (hashes, error) {
+		at := slices.DeleteFunc(c.FSM.RecentHashes(), func(h fsm.IndexedHash) bool { return h.Index != index })
+		return hashes{Version: version, Hashes: at}, nil
 	})
 	checker := &ConsistencyChecker{self: c.self, fsm: c.FSM, withdraw: c.withdraw}
 	checker.repairs.Store(new(map[table.MemberID]*datadir.Repair))
@@ -212,8 +223,37 @@ func (c *ConsistencyChecker) lastHashed() uint64 {
 	return 0
 }
 
+// spotCheck compares the newest hash with that of one voter, in turn, and reports whether they agree. It does not ask while there is a
+// reason to ask all members: the last check has found a difference, a member has started, or one reports a repair.
+func (c *ConsistencyChecker) spotCheck(ctx context.Context, state *fsm.State) (v verdict, agree bool) {
+	last, own := c.Latest(), c.fsm.RecentHashes()
+	voters := slices.DeleteFunc(Ring(state, c.id), func(id table.MemberID) bool { return !votes(state, id) })
+	hasRepair := slices.ContainsFunc(slices.Collect(maps.Values(*c.repairs.Load())), func(r *datadir.Repair) bool { return r != nil })
+	isCalm := last != nil && !last.Differs() && !hasRepair && slices.Equal(c.epochs, epochsOf(state))
+	if !isCalm || state.Feature() < quietLevel || len(own) == 0 || len(voters) == 0 {
+		return v, false
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkWithin/2)
+	defer cancel()
+	c.turn++
+	theirs, err := callHashAt.Ask(ctx, c.calls, voters[c.turn%len(voters)], own[len(own)-1].Index)
+	v.Comparison = compare(own, theirs.Hashes)
+	return v, err == nil && v.Index != 0 && !v.Differs()
+}
+
+func epochsOf(state *fsm.State) (epochs []uint16) {
+	for i := range state.Members {
+		epochs = append(epochs, state.Members[i].Epoch)
+	}
+	return epochs
+}
+
 func (c *ConsistencyChecker) check(ctx context.Context) verdict {
 	state := c.view.State()
+	if v, agree := c.spotCheck(ctx, state); agree {
+		return v
+	}
+	c.epochs = epochsOf(state)
 	var others []ballot
 	repairs := map[table.MemberID]*datadir.Repair{}
 	for _, r := range c.askAll(ctx, state) {

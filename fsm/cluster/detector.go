@@ -15,12 +15,15 @@ import (
 
 const (
 	callHeard Call[heardQuestion, heardAnswer] = "heard/1"
+	callReach Call[heardQuestion, bool]        = "reach/1" // whether that member answers a call; since quietLevel
 
 	detectEvery = 250 * time.Millisecond // while a member is silent
 	// heardSlack is the tolerance for the silence that other members report. The link probes once a second.
 	heardSlack = time.Second
 	// missedAfter is how long a member may take to start after this one.
 	missedAfter = 10 * time.Second
+	// reachWithin is how long the leader waits for a member that calls a third one.
+	reachWithin = 3 * time.Second
 )
 
 type heardQuestion struct {
@@ -30,11 +33,18 @@ type heardQuestion struct {
 type heardAnswer struct {
 	Silence time.Duration `json:"silence_ns"` // since the last packet of that member
 	Ever    bool          `json:"ever"`
+	// MayBeLoss means that the loss on the way to that member explains the silence. Members before quietLevel never say so.
+	MayBeLoss bool `json:"may_be_loss,omitempty"`
 }
 
-// detector is the failure detector. All members hear each other every second over the link, so it finds dead members long before their
-// health reports are missed. Only the leader acts, and only if most of the others hear nothing either: the cause could also be a broken
-// connection between two members.
+// confirms reports whether a witness has lost the member, too.
+func (a heardAnswer) confirms(lostAfter time.Duration) bool {
+	return !a.Ever || a.Silence >= lostAfter-heardSlack && !a.MayBeLoss
+}
+
+// detector is the failure detector. The leader hears all members every second over the link, so it finds dead members long before their
+// health reports are missed. It acts only if most of the others hear nothing either: the cause could also be a broken connection between
+// two members. They probe a member as soon as the leader misses it. A silence does not count while the measured loss explains it.
 type detector struct {
 	self
 	link  *link.Link
@@ -50,8 +60,20 @@ type seen struct {
 func (d *detector) handleCalls() {
 	callHeard.Handle(d.calls, func(_ context.Context, _ pki.Peer, q heardQuestion) (heardAnswer, error) {
 		silence, ever := d.link.Silence(q.Member)
-		return heardAnswer{silence, ever}, nil
+		return heardAnswer{silence, ever, d.link.MayBeLoss(q.Member)}, nil
 	})
+	callReach.Handle(d.calls, func(ctx context.Context, _ pki.Peer, q heardQuestion) (bool, error) {
+		_, err := callStats.Ask(ctx, d.calls, table.MemberID(q.Member), None{})
+		return err == nil, nil
+	})
+}
+
+// othersReach reports whether a member answers the call of any other member.
+func (d *detector) othersReach(ctx context.Context, id table.MemberID) bool {
+	ctx, cancel := context.WithTimeout(ctx, reachWithin)
+	defer cancel()
+	replies := callReach.askOthers(ctx, d.calls, d.view.State(), id, heardQuestion{uint16(id)})
+	return slices.ContainsFunc(replies, func(r reply[bool]) bool { return r.err == nil && r.answer })
 }
 
 func (d *detector) run(ctx context.Context) error {
@@ -99,7 +121,7 @@ func (d *detector) silent(state *fsm.State, o *fsm.Member, after time.Duration) 
 	if !ever {
 		return time.Since(d.began[o.ID].since) > missedAfter && state.Silence(o) > missedAfter
 	}
-	return silence >= after
+	return silence >= after && !d.link.MayBeLoss(uint16(o.ID))
 }
 
 // declareDown asks the other members, and declares the silent one down if most of them do not hear it either.
@@ -109,7 +131,7 @@ func (d *detector) declareDown(ctx context.Context, state *fsm.State, o *fsm.Mem
 	witnesses := []table.MemberID{d.id}
 	others := callHeard.askOthers(asking, d.calls, state, o.ID, heardQuestion{uint16(o.ID)})
 	for _, r := range others {
-		if a := r.answer; r.err == nil && (!a.Ever || a.Silence >= after-heardSlack) {
+		if r.err == nil && r.answer.confirms(after) {
 			witnesses = append(witnesses, r.member.ID)
 		}
 	}

@@ -106,7 +106,7 @@ func (r *reachability) silentVoters() (silent []table.MemberID, quorum int) {
 			continue
 		}
 		voters++
-		if id != r.id && time.Since(r.reported[id]) > 3*reportEvery/2 {
+		if id != r.id && time.Since(r.reported[id]) > 5*reportEvery/2 { // every second report may be left out
 			silent = append(silent, id)
 		}
 	}

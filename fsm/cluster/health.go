@@ -19,11 +19,19 @@ import (
 )
 
 const (
-	callHealth Call[fsm.HealthReport, None] = "health/1" // for the leader
+	callHealth Call[healthReport, None] = "health/1" // for the leader
 
-	reportEvery = 2 * time.Second
-	probeEvery  = 15 * time.Second // each member probes the public endpoints of every other one this often
+	reportEvery = 2 * time.Second // every second report is left out if it has no news
+	// probeEvery is the time in which a member probes the public endpoints of every other one. While all answer, it probes only two in
+	// that time.
+	probeEvery = 15 * time.Second
 )
+
+// healthReport is a report on its way to the leader.
+type healthReport struct {
+	fsm.HealthReport
+	SameProbes bool `json:"same_probes,omitempty"` // as in the log, so they are left out; since quietLevel
+}
 
 // health sends the leader this member's load, and the results of its probes of the other members' public endpoints.
 type health struct {
@@ -49,12 +57,23 @@ type health struct {
 
 func (h *health) handleCalls() {
 	h.reachability.handleCalls()
-	callHealth.Handle(h.calls, func(_ context.Context, from pki.Peer, r fsm.HealthReport) (None, error) {
+	callHealth.Handle(h.calls, func(_ context.Context, from pki.Peer, r healthReport) (None, error) {
 		r.Member = table.MemberID(from.ID) // a member reports only about itself
-		h.supervisor.Report(r)
+		if logged := h.logged(r.Member); r.SameProbes && logged != nil {
+			r.Probes = logged.Probes
+		}
+		h.supervisor.Report(r.HealthReport)
 		h.reachability.noteReport(r.Member)
 		return None{}, nil
 	})
+}
+
+// logged returns the report of a member in the log, or nil.
+func (h *health) logged(id table.MemberID) *fsm.HealthReport {
+	if m, ok := h.view.State().Member(id); ok {
+		return m.Health
+	}
+	return nil
 }
 
 // latest returns the last observation, false if there is no epoch yet.
@@ -63,15 +82,26 @@ func (h *health) latest() (fsm.HealthReport, bool) {
 	defer h.mu.Unlock()
 	r := h.report
 	r.Probes = slices.SortedFunc(maps.Values(h.probes), func(a, b fsm.Probe) int { return cmp.Compare(a.Member, b.Member) })
+	for i := range r.Probes {
+		if rtt, ok := h.link.RTT(uint16(r.Probes[i].Member)); ok { // better than a HELLO: it is measured more often
+			r.Probes[i].RTT = max(1, uint32(rtt.Min.Microseconds())) // the minimum: a member that pauses for a moment is not farther away
+		}
+	}
 	return r, r.Epoch != 0
 }
 
 // run observes this member, and reports to the leader if that is another member.
 func (h *health) run(ctx context.Context) error {
+	var informed string // the leader that has got the report of the last turn
 	for {
 		h.observe()
-		if r, ok := h.latest(); ok && !h.log.IsLeader() {
-			h.send(ctx, r)
+		r, ok := h.latest()
+		leader, isQuiet := h.log.leaderID(), h.view.State().Feature() >= quietLevel
+		switch {
+		case !ok || h.log.IsLeader(), isQuiet && leader == informed && !replica.ReportDiffers(h.logged(h.id), &r):
+			informed = ""
+		case h.send(ctx, r, isQuiet):
+			informed = leader
 		}
 		if !wait.Tick(ctx, reportEvery) {
 			return nil
@@ -79,12 +109,19 @@ func (h *health) run(ctx context.Context) error {
 	}
 }
 
-func (h *health) send(ctx context.Context, r fsm.HealthReport) {
+// send reports whether the leader has got the report, and without a delay that would make the next one late.
+func (h *health) send(ctx context.Context, r fsm.HealthReport, isQuiet bool) (inTime bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*reportEvery)
 	defer cancel()
-	if _, err := callHealth.AskLeader(ctx, h.calls, r); err != nil && ctx.Err() == nil {
+	began, report := time.Now(), healthReport{HealthReport: r}
+	if logged := h.logged(h.id); isQuiet && logged != nil && !replica.ProbesDiffer(logged.Probes, r.Probes) {
+		report.Probes, report.SameProbes = nil, true
+	}
+	_, err := callHealth.AskLeader(ctx, h.calls, report)
+	if err != nil && ctx.Err() == nil {
 		h.logger.Debug("health not reported", "error", err)
 	}
+	return err == nil && time.Since(began) < reportEvery
 }
 
 func (h *health) observe() {
@@ -105,21 +142,24 @@ func (h *health) observe() {
 	h.cpu, h.received, h.at, h.report = used.CPU, received, now, r
 }
 
-// probeOthers probes the public endpoints of all other members, one member at a time, spread over the interval.
+// probeOthers probes the public endpoints of the other members, one member at a time.
 func (h *health) probeOthers(ctx context.Context) error {
-	for {
-		others := slices.DeleteFunc(slices.Clone(h.view.State().Members), func(o fsm.Member) bool {
-			return o.ID == h.id || len(o.Endpoints) == 0 || o.Status != fsm.StatusUp
+	for turn := 0; ; turn++ {
+		state := h.view.State()
+		others := slices.DeleteFunc(Ring(state, h.id), func(id table.MemberID) bool {
+			o, _ := state.Member(id)
+			return len(o.Endpoints) == 0
 		})
 		pause := probeEvery / time.Duration(max(1, len(others)))
-		for _, o := range others {
-			h.probe(ctx, &o)
-			if !wait.For(ctx, pause) {
-				return nil
-			}
+		unknown, allAnswer := h.keepProbesOf(others)
+		if allAnswer {
+			pause = max(pause, probeEvery/2)
 		}
-		h.keepProbesOf(others)
-		if len(others) == 0 && !wait.For(ctx, pause) {
+		if len(others) > 0 {
+			o, _ := state.Member(cmp.Or(unknown, others[turn%len(others)]))
+			h.probe(ctx, o)
+		}
+		if !wait.For(ctx, pause) {
 			return nil
 		}
 	}
@@ -143,9 +183,6 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 			}
 		}
 	}
-	if rtt, ok := h.link.RTT(uint16(o.ID)); ok { // better than a HELLO: it is measured all the time
-		p.RTT = max(1, uint32(rtt.Min.Microseconds())) // the minimum: a member that pauses for a moment is not farther away
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.probes[o.ID] = p
@@ -158,10 +195,19 @@ func (h *health) updateProbe(member table.MemberID, asked, answered uint32) {
 	h.probes[member] = fsm.Probe{Member: member, Asked: asked, Answered: answered, RTT: h.probes[member].RTT}
 }
 
-func (h *health) keepProbesOf(members []fsm.Member) {
+// keepProbesOf drops the results for all but the given members. It returns one of these that has no result yet, or 0, and whether all
+// have answered at each endpoint.
+func (h *health) keepProbesOf(members []table.MemberID) (unknown table.MemberID, allAnswer bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.probes, func(id table.MemberID, _ fsm.Probe) bool {
-		return !slices.ContainsFunc(members, func(o fsm.Member) bool { return o.ID == id })
-	})
+	maps.DeleteFunc(h.probes, func(id table.MemberID, _ fsm.Probe) bool { return !slices.Contains(members, id) })
+	allAnswer = true
+	for _, id := range members {
+		p, known := h.probes[id]
+		if !known {
+			unknown = cmp.Or(unknown, id)
+		}
+		allAnswer = allAnswer && known && p.Answered == p.Asked
+	}
+	return unknown, allAnswer
 }

@@ -29,7 +29,8 @@ import (
 
 // Presence lets members find each other when their addresses change, and detects copies of a member's machine.
 //
-// Once a second each member calls all others. It reports its addresses, its commit index, and its run: a random number for each start
+// A member calls all others once a second until all is well, and then only a few (presence_rounds.go).
+// It reports its addresses, its commit index, and its run: a random number for each start
 // of the process. The certificate identifies the caller. The others call back, store the result, and return what they have stored:
 //
 //   - An address at which a member answers overrides the one in the log, until the log has a newer one. So a member that moved is
@@ -50,6 +51,7 @@ type Presence struct {
 	peers       []string      // host:port of other members, as configured
 	run         uint64        // number of this run
 	write       chan struct{} // requests a write of the file
+	rounds      presenceRounds
 
 	mu       sync.Mutex // guards the following
 	known    map[table.MemberID]*memberRecord
@@ -271,10 +273,18 @@ type other struct {
 	older     bool // it runs the previous release, which lacks this call
 }
 
-// report calls all other members, and acts on their answers. began is the start of this run. led is when a leader was last known.
+// report calls the other members that are due, and acts on their answers. began is the start of this run. led is when a leader was last known.
 func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	stats, running := p.runningStats()
 	if !running {
+		return
+	}
+	up := Ring(p.view.State(), p.id)
+	some, all := p.rounds.next(presenceSigns{
+		settled:   p.log.leaderID() != "" && time.Since(began) >= 2*startWait,
+		addresses: p.network.candidates(p.view.State()), change: p.view.LastChange(), ring: up, now: time.Now(),
+	})
+	if !all && p.reportTo(ctx, some, &stats) {
 		return
 	}
 	others := p.others()
@@ -293,6 +303,26 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	if stats, running = p.runningStats(); running {
 		p.decide(ctx, others, stats.LastIndex, time.Since(began) > startWait, alone)
 	}
+	others = slices.DeleteFunc(others, func(o *other) bool { return !o.answered && !slices.Contains(up, o.id) })
+	p.rounds.calm = running && p.flag(&p.active) && !p.hasProblem() && p.areUsual(others, stats.LastIndex)
+}
+
+// reportTo calls some members, and reports whether all their answers are as usual.
+func (p *Presence) reportTo(ctx context.Context, some []table.MemberID, stats *replica.Stats) bool {
+	others := slices.DeleteFunc(p.others(), func(o *other) bool { return !slices.Contains(some, o.id) })
+	p.askAll(ctx, others, stats)
+	return p.areUsual(others, stats.LastIndex)
+}
+
+func (p *Presence) areUsual(others []*other, last uint64) bool {
+	candidates := p.network.candidates(p.view.State())
+	return !slices.ContainsFunc(others, func(o *other) bool { return !o.isUsual(candidates, last) })
+}
+
+func (p *Presence) hasProblem() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.problem.Text != ""
 }
 
 // runningStats returns the state of Raft. While Raft starts or ends, running is false, and the end of its log is unknown.

@@ -33,6 +33,8 @@ type OtherRoots struct {
 	heard    func(vl1.Address) (planet uint64, from []netip.AddrPort) // see [PacketPath]
 	seen     atomic.Pointer[[]join.Probe]                             // results of the last probes
 
+	probedPlanet *fsm.Planet // at the last probe of all endpoints; belongs to the goroutine of run
+
 	// Foreign, if set, returns what is known of a root that is not a rootd. Such a root is somebody else's, so it gets no probes. Set it
 	// before the cluster runs.
 	Foreign func(root vl1.Address) (_ []join.Probe, foreign bool)
@@ -62,8 +64,10 @@ type otherRoot struct {
 }
 
 func (r *OtherRoots) run(ctx context.Context) error {
-	for {
-		r.refresh(ctx)
+	for turn := 0; ; turn++ {
+		if !r.spotCheck(ctx, turn) {
+			r.refresh(ctx)
+		}
 		pause := rootsEvery
 		if len(r.Answering()) == 0 {
 			pause = rootsRetry
@@ -74,9 +78,33 @@ func (r *OtherRoots) run(ctx context.Context) error {
 	}
 }
 
+// spotCheck probes the nearest endpoint, and another one in turn. It reports whether the last results still hold: these two are as they
+// were, and the planet is the same.
+func (r *OtherRoots) spotCheck(ctx context.Context, turn int) bool {
+	planet, answering := r.view.State().Planet, r.Answering()
+	if planet == nil || planet != r.probedPlanet || len(answering) == 0 {
+		return false
+	}
+	seen := *r.seen.Load()
+	chosen := slices.Compact([]netip.AddrPort{answering[0], seen[(turn+int(r.id))%len(seen)].Endpoint})
+	for _, o := range planet.World.Roots {
+		if _, foreign := r.foreign(o.Identity.Address); foreign {
+			return false // what is known of it costs no probes, and may change at any time
+		}
+		own := slices.DeleteFunc(slices.Clone(chosen), func(e netip.AddrPort) bool { return !slices.Contains(o.Endpoints, e) })
+		for _, p := range r.prober.probe(ctx, o.Identity, own) {
+			if p.OK != slices.Contains(answering, p.Endpoint) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 func (r *OtherRoots) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rootsEvery)
 	defer cancel()
+	r.probedPlanet = r.view.State().Planet
 	var all []join.Probe
 	for _, o := range r.probe(ctx) {
 		all = append(all, o.probes...)
