@@ -87,7 +87,7 @@ type recall struct {
 func (c *checker) watch(ctx context.Context) {
 	for {
 		pause := shipEvery
-		if c.at() == 0 {
+		if c.at() == 0 && c.leads() {
 			pause = leadsEvery
 		}
 		var asked []look

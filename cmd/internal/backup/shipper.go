@@ -48,7 +48,10 @@ func (s *shipper) run(ctx context.Context) {
 		}
 		if s.at() == 0 {
 			s.note(nil)
-			pause = wait.UntilTick(leadsEvery)
+			pause = wait.UntilTick(wait.Rest)
+			if s.leads() {
+				pause = wait.UntilTick(leadsEvery)
+			}
 			continue
 		}
 		if err := s.step(ctx); err == nil {

@@ -108,10 +108,14 @@ func (f *Fleet) exchange(ctx context.Context) bool {
 		f.noteFailure(errTrial, began)
 		return false
 	}
-	own, _ := json.Marshal(f.report(ctx, p.Root)) // plain data
+	ours := f.report(ctx, p.Root)
 	f.mu.Lock()
 	last, all := f.last, slices.Collect(maps.Values(p.Members))
 	f.mu.Unlock()
+	if slices.Contains(all, last) && f.confirmUnchanged(ctx, p.Root, last, ours) {
+		return true
+	}
+	own, _ := json.Marshal(ours) // plain data
 	theirs, err := (*report)(nil), errors.New("it has no members")
 	if slices.Contains(all, last) {
 		theirs, err = f.askAny(ctx, exchangeWithin/2, own, last)
@@ -123,7 +127,8 @@ func (f *Fleet) exchange(ctx context.Context) bool {
 		f.noteFailure(err, began)
 		return false
 	}
-	f.learn(ctx, p.Root, theirs)
+	theirs.clean()
+	f.learn(ctx, p.Root, *theirs)
 	f.failure.Store(nil)
 	return theirs.Health.Leader != ""
 }

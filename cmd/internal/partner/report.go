@@ -35,6 +35,8 @@ type report struct {
 	Voucher    []byte              `json:"voucher"` // for the receiver
 	// UpgradeKeys are the IDs of the keys whose programs its members run. Earlier versions send none.
 	UpgradeKeys []string `json:"upgrade_keys,omitempty"`
+	// Digest is the same in two reports that differ only in their time. Versions before feature level 6 send none.
+	Digest string `json:"digest,omitempty"`
 }
 
 const (
@@ -53,6 +55,7 @@ func (f *Fleet) report(ctx context.Context, to vl1.Identity) *report {
 	if s.Planet != nil {
 		r.Planet = s.Planet.Raw
 	}
+	r.Digest = digestOf(*r)
 	return r
 }
 
@@ -135,21 +138,21 @@ func (f *Fleet) handleReport(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "report not understood: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	f.learn(req.Context(), who.Root, theirs)
+	theirs.clean()
+	f.learn(req.Context(), who.Root, *theirs)
 	reply(w, f.report(req.Context(), who.Root), nil)
 }
 
-// learn takes a report of the partner.
-func (f *Fleet) learn(ctx context.Context, root vl1.Identity, r *report) {
+// learn takes a report of the partner that is clean.
+func (f *Fleet) learn(ctx context.Context, root vl1.Identity, r report) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeWithin/3) // the other side waits
 	defer cancel()
-	r.clean()
 	r.Health.Root, r.Health.Heard = root.Address, time.Now().UTC()
-	f.heard.Store(&contact{root: root, report: r})
+	f.heard.Store(&contact{root: root, report: &r})
 	if r.Health.Leader == "" || len(r.Addresses) == 0 { // its state may be old
 		return
 	}
-	err := f.notePartner(ctx, root, r)
+	err := f.notePartner(ctx, root, &r)
 	if err == nil {
 		err = f.takePlanet(ctx, root, r.Planet)
 	}

@@ -27,6 +27,7 @@ func (f *Fleet) serve(ctx context.Context, port *mux.Mux) error {
 	}
 	routes := f.routes
 	routes.HandleFunc("POST /report", f.handleReport)
+	routes.HandleFunc("POST "+unchangedPath+"{caller}/{callee}", f.handleUnchanged)
 	routes.HandleFunc("GET "+alivePath, f.handleAlive)
 	held := backup.Shelf(f.o.Cluster.DataDir())
 	serveShelf(routes, archivesShelf, held.Archives)
