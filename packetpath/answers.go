@@ -78,7 +78,7 @@ func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 func (w *worker) echo(s *session, at *path, p vl1.Packet, from origin) {
 	l := &w.root.limits
 	if w.isRoot(s.id) { // all its members share one session, so the limit for one client is too low
-		w.noteRoot(rootEchoed, p.Payload(), from)
+		w.answerRoot(p.Payload(), from)
 	} else if !s.echoes.Take(w.now, 1, l.EchoRate, l.EchoBurst) {
 		w.inc(EchoLimited)
 		w.limitedPeer(LimitEchoes, s.id.Address)

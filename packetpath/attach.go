@@ -134,22 +134,20 @@ func (w *worker) clockForLatency(sent uint64) uint64 {
 
 // toSteer is a peer that sent something in this batch.
 type toSteer struct {
-	s      *session
-	at     *path // nil: another root relayed the packet
-	news   bool  // the peer reported something that may not be in the log
-	budget int   // see worker.budget
+	s    *session
+	at   *path // nil: another root relayed the packet
+	news bool  // the peer reported something that may not be in the log
 }
 
 // steerLater queues a peer for [worker.steer], which runs after all packets of the batch are answered.
 func (w *worker) steerLater(s *session, at *path, news bool) {
-	w.steering = append(w.steering, toSteer{s, at, news, w.budget})
+	w.steering = append(w.steering, toSteer{s, at, news})
 }
 
 // steer decides which members should serve the peers of the batch.
 func (w *worker) steer() {
 	for i := range w.steering {
 		p := &w.steering[i]
-		w.budget = p.budget
 		switch {
 		case p.at == nil || p.at.confirmed.Load():
 			w.place(p.s, p.at, p.news || p.s.observed.ms() == 0)
@@ -473,16 +471,12 @@ func (w *worker) repeatChallenge(s *session, at *path) {
 		every = proveFaster
 	}
 	last := at.echoed.Load()
-	if w.now-last < every || !at.echoed.CompareAndSwap(last, w.now) {
+	if w.now-last < every {
 		return
 	}
 	p := w.challengePacket(s)
-	if !at.confirmed.Load() && !w.manager {
-		if len(p) > w.budget {
-			w.inc(UnconfirmedWithheld)
-			return
-		}
-		w.budget -= len(p)
+	if !w.afford(at, p) || !at.echoed.CompareAndSwap(last, w.now) {
+		return
 	}
 	w.inc(Challenges)
 	at.earlier.Store(last)

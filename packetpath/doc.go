@@ -25,6 +25,7 @@
 //	pulse.go      finds clients whose path has broken       reopen.go     opens a NAT through another root
 //	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard
 //	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
+//	budget.go     limits addresses that have not answered   otherroots_verdict.go, otherroots_witnesses.go  judge the other roots
 //
 // # Goroutines
 //

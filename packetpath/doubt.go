@@ -7,11 +7,13 @@ package packetpath
 //   - a keep-alive got no answer.
 //
 // If two ECHOs get no answer, packets take another path or a detour (detour.go), and the client is reset in its other family, or by its
-// standby and another root.
+// standby and another root. It takes more ECHOs if the client has lately missed some, and answered later ones.
 const (
 	doubtEvery   = 1_000        // ms after an ECHO in which relays ask for no test
 	leastPatient = 300          // ms for the answer to an ECHO, at least
 	relayUnheard = pulseOverdue // ms of silence after which a path that relays use is tested; so a path with a pulse never is
+
+	mostEchoes = 6 // of one check, however many packets the client loses
 
 	checkSlots = 64 // ticks of the maintenance loop; more than pulseOverdue
 )
@@ -37,6 +39,17 @@ func (c *checks) add(delay int64, e check) {
 	slot := &c.slots[(c.next+int(ticks))%checkSlots]
 	*slot = append(*slot, e)
 }
+
+// emptyTicks returns how many ticks have no check, up to a limit.
+func (c *checks) emptyTicks(most int) (n int) {
+	for n < most && len(c.slots[(c.next+n)%checkSlots]) == 0 {
+		n++
+	}
+	return n
+}
+
+// skip passes over ticks that have no check.
+func (c *checks) skip(ticks int) { c.next = (c.next + ticks) % checkSlots }
 
 // runChecks runs the checks of one tick.
 func (w *worker) runChecks(c *checks, b *roamBook) {
@@ -92,7 +105,7 @@ func (w *worker) echoDoubted(c *checks, e check) {
 	e.echoes++
 	w.inc(PathChecks)
 	w.echoAsRelayed(e.s, e.doubted)
-	c.add(max(leastPatient, 2*e.doubted.rtt.Load()), e)
+	c.add(max(leastPatient, 2*int64(e.doubted.rtt.Load())), e)
 }
 
 func (w *worker) checkPath(c *checks, b *roamBook, e check) {
@@ -100,8 +113,10 @@ func (w *worker) checkPath(c *checks, b *roamBook, e check) {
 	present := s.bestFor(at.addr.Addr()).Load()
 	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
 	switch {
-	case heard || at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now):
-	case e.echoes < doubtAfter:
+	case heard:
+		s.noteEchoes(e.echoes)
+	case at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now):
+	case e.echoes < s.echoesNeeded():
 		w.echoDoubted(c, e)
 	default:
 		w.inc(PathsBroken)
@@ -112,6 +127,22 @@ func (w *worker) checkPath(c *checks, b *roamBook, e check) {
 			w.resetElsewhere(b, s, at)
 		}
 	}
+}
+
+// noteEchoes records that a client has answered the last of n ECHOs. Only a client with partners has direct paths that a reset disturbs.
+func (s *session) noteEchoes(n int) {
+	p := s.partners.Load()
+	for echo := 1; p != nil && echo <= n; echo++ {
+		p.echoLoss = p.echoLoss.Add(echo == n)
+	}
+}
+
+// echoesNeeded returns how many unanswered ECHOs show that a path of the client is broken.
+func (s *session) echoesNeeded() int {
+	if p := s.partners.Load(); p != nil {
+		return p.echoLoss.Needed(doubtAfter, mostEchoes)
+	}
+	return doubtAfter
 }
 
 // trySibling moves relays to a path of the same family that was heard later than a broken one, and tests it. A client that has restarted

@@ -168,9 +168,13 @@ func (w *worker) announceToRoots() {
 
 func (w *worker) announce(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
 	major, minor, revision := byte(settled>>24), byte(settled>>16), uint16(settled)
+	mine := shareOf(w.root.view.State(), w.root.member)
+	var places [2]int // by family
 	for _, to := range other.Endpoints {
+		place := places[family(to.Addr())]
+		places[family(to.Addr())]++
 		port, ok := w.root.portFor(to)
-		if !ok {
+		if !ok || !mine.has(place) && !mine.has(place+1) { // two members, because a link may be down
 			continue
 		}
 		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.now), Identity: *id, SentTo: to}

@@ -338,7 +338,7 @@ func (d *importer) path(s *session) {
 		flags = 0
 	}
 	p.sentTo.Store(uint32(d.number(2)))
-	p.rtt.Store(int64(d.number(4)))
+	p.rtt.Store(int32(d.number(4)))
 	for _, t := range [...]*atomic.Int64{&p.heard, &p.proved, &p.kept, &p.echoed} {
 		t.Store(d.time())
 	}

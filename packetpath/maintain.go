@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -15,10 +16,12 @@ const (
 	sessionExpiry  = 3_600_000
 	gatherCleaning = 10_000
 	disownedEvery  = 60_000
+	// restingSessions is so small that the limits of one tick are enough for the visits of a second.
+	restingSessions = 128
 )
 
 // maintenance is the state of the maintenance loop. It visits some shards of the sessions per tick, so the load is even, and no peer needs
-// a timer. A member without devices rests: it runs the ticks of a second at once.
+// a timer. A member with few sessions rests: it leaves out the ticks in which nothing is due, up to the next whole second.
 type maintenance struct {
 	*worker
 	book    *rttBook
@@ -26,13 +29,15 @@ type maintenance struct {
 	sweep   sweep
 
 	shard                  int // to visit next
+	owedShards             int // of the ticks that were left out
 	cleanedMs, announcedMs int64
 	offeredMs              int64 // of the last round trips for the log
-	sessions               int   // at the last tick
-	deviceSeenMs           int64 // when a session may last have been that of a device
+	overdueMs              int64 // when a member was last overdue
 
-	tick    <-chan time.Time
-	changed <-chan struct{} // ends the rest; nil: the loop does not rest
+	tick      <-chan time.Time
+	changed   <-chan struct{} // ends the rest; nil: the loop does not rest
+	restMs    int64           // when the rest began
+	restTicks int             // that it leaves out
 }
 
 // rttBook holds the budgets of one tick, and the work in progress. The maintenance loop owns it.
@@ -54,6 +59,10 @@ func newRTTBook() *rttBook { return &rttBook{roams: newRoamBook()} }
 func (w *worker) maintain(ctx context.Context) {
 	m := &maintenance{worker: w, book: newRTTBook(), lookout: lookout{silentTicks: map[table.MemberID]int{}}}
 	m.tick = wait.NextTick(maintainTick)
+	var overdue <-chan struct{}
+	if w.root.hearing != nil {
+		overdue = w.root.hearing.Overdue()
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -67,6 +76,12 @@ func (w *worker) maintain(ctx context.Context) {
 		case q := <-w.root.requests:
 			m.wake()
 			w.handleRequest(m.book, q)
+		case message := <-w.root.rootMessages:
+			m.wake()
+			w.handleRootMessage(&m.lookout.roots, message)
+		case <-overdue:
+			m.wake()
+			m.overdueMs = m.now
 		case <-m.changed:
 			m.wake()
 		case <-m.tick:
@@ -80,20 +95,22 @@ func (w *worker) maintain(ctx context.Context) {
 func (m *maintenance) wake() {
 	m.begin()
 	if m.changed != nil {
-		m.tick, m.changed = wait.NextTick(maintainTick), nil
+		m.endRest(min(m.restTicks, int((m.now-m.restMs)/maintainTick.Milliseconds())))
 	}
 }
 
+// endRest accounts for the ticks that were left out, and waits for the next one.
+func (m *maintenance) endRest(leftOut int) {
+	m.book.checks.skip(leftOut)
+	m.owedShards += leftOut * shardsPerTick
+	m.tick, m.changed, m.restTicks = wait.NextTick(maintainTick), nil, 0
+}
+
 func (m *maintenance) runTick() {
-	book, seen, shards := m.book, m.root.view.State(), shardsPerTick
-	if m.changed != nil {
-		shards *= int(wait.Rest / maintainTick)
-	}
-	m.tick, m.changed = wait.NextTick(maintainTick), nil
+	book, seen := m.book, m.root.view.State()
+	m.endRest(m.restTicks)
 	m.begin()
-	if m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery) {
-		m.sweep.wanted = true
-	}
+	m.sweep.wanted = max(m.sweep.wanted, m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery))
 	m.advanceSweep(&m.sweep, book.roams)
 	m.runChecks(&book.checks, book.roams)
 	m.advanceRoams(book.roams)
@@ -101,7 +118,8 @@ func (m *maintenance) runTick() {
 	m.keepLane()
 	m.readmit()
 	book.echoes, book.planets, book.standbys = rttPerTick, planetsPerTick, standbyPerTick
-	m.visitShards(shards)
+	m.visitShards(shardsPerTick + m.owedShards)
+	m.owedShards = 0
 	m.offerRoundTrips()
 	if m.now-m.cleanedMs > gatherCleaning {
 		m.cleanedMs = m.now
@@ -113,21 +131,24 @@ func (m *maintenance) runTick() {
 		m.announceToRoots()
 	}
 	if m.mayRest() {
-		m.tick, m.changed = wait.NextTick(wait.Rest), m.root.view.Changed(seen)
+		m.rest(seen)
+	}
+}
+
+// rest leaves out the ticks before the next check, the next probe of another root, or the next whole second.
+func (m *maintenance) rest(seen *fsm.State) {
+	nextTick := wait.UntilTick(maintainTick)
+	rootsDue := time.Duration(m.lookout.roots.nextDue(m.now)) * time.Millisecond
+	pause := min(wait.UntilTick(wait.Rest)-maintainTick/2, rootsDue) - nextTick
+	if ticks := m.book.checks.emptyTicks(int((pause + maintainTick - 1) / maintainTick)); ticks > 0 {
+		m.restMs, m.restTicks = m.now, ticks
+		m.tick, m.changed = time.After(nextTick+time.Duration(ticks)*maintainTick), m.root.view.Changed(seen)
 	}
 }
 
 func (m *maintenance) visitShards(n int) {
-	if sessions := m.root.sessions.len(); sessions != m.sessions {
-		m.sessions, m.deviceSeenMs = sessions, m.now
-	}
 	for range n {
-		m.root.sessions.each(m.shard, func(s *session) {
-			if !s.probe.Load() && !m.isRoot(s.id) {
-				m.deviceSeenMs = m.now
-			}
-			m.visit(s, m.book)
-		})
+		m.root.sessions.each(m.shard, func(s *session) { m.visit(s, m.book) })
 		m.shard = (m.shard + 1) % sessionShards
 		m.flush() // a delay until the end of the tick would add to the measured round trips
 		m.begin()
@@ -136,9 +157,10 @@ func (m *maintenance) visitShards(n int) {
 
 // mayRest reports whether nothing depends on the single ticks. The express lane takes them as a sign of life.
 func (m *maintenance) mayRest() bool {
-	hasDevices := m.now-m.deviceSeenMs <= 2*visitEvery
-	isSweeping := m.sweep.wanted || m.sweep.shardsLeft > 0
-	return !hasDevices && !isSweeping && m.root.lane == nil && len(m.around.silent) == 0
+	isSweeping := m.sweep.wanted != sweepNone || m.sweep.shardsLeft > 0
+	isResetting := len(m.book.roams.roams)+len(m.book.roams.resets) > 0
+	missesMember := len(m.around.silent) > 0 || m.now-m.overdueMs < wait.Rest.Milliseconds()
+	return m.root.sessions.len() <= restingSessions && !isSweeping && !isResetting && !missesMember && m.root.lane == nil
 }
 
 // visit does what is due for one session.

@@ -84,7 +84,8 @@ func (w *worker) situationOf(state *fsm.State, s *session, p *steer.Peer, at *pa
 		return situation{}, false
 	}
 	now := situation{
-		now: p.Now, area: at.area(), member: uint16(r.member), rttMs: at.rtt.Load(), lifetime: uint32(settings.RTTAge.Seconds() / 2),
+		now: p.Now, area: at.area(), member: uint16(r.member), rttMs: int64(at.rtt.Load()),
+		lifetime: uint32(settings.RTTAge.Seconds() / 2),
 	}
 	if !settings.Probes {
 		return now, true
@@ -347,6 +348,9 @@ func (w *worker) refreshRoundTrip(s *session, b *rttBook) {
 // echoAsRelayed sends an ECHO with hops 1, from which the peer does not learn a path.
 func (w *worker) echoAsRelayed(s *session, at *path) {
 	p := w.challengePacket(s)
+	if !w.afford(at, p) {
+		return
+	}
 	p.SetHops(1)
 	at.earlierID.Store(at.echoID.Load())
 	at.earlier.Store(at.echoed.Swap(w.now))

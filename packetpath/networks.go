@@ -85,7 +85,7 @@ func (w *worker) ask(p vl1.Packet, q *NetworkRequest) {
 		return
 	}
 	q.Metadata = nil // it is in the packet's memory
-	q.Source, q.id, q.budget = q.from.addr.Addr(), p.ID(), w.budget
+	q.Source, q.id, q.budget = q.from.addr.Addr(), p.ID(), w.takeBudget()
 	w.root.controller.Asked(q)
 }
 

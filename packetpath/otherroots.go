@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
 	"slices"
@@ -8,23 +9,25 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Each member that has clients watches the other roots of the planet from its client port, at each of their addresses. It asks two things: whether the root
+// The members watch the other roots of the planet from their client ports, at each of their addresses. They ask two things: whether the root
 // answers there, and whether it relays.
 //
 //	member                              other root
 //	  ├── ECHO: flags, token ──────────────►│ any root answers it
-//	  │◄──────────────────────────────── OK ─┤
+//	  │◄───────────────────────── OK: flags ─┤
 //	  ├── packet to loopAddress: token ────►│ it relays the packet back
 //	  │◄─────────────────────────────────────┤
 //
-// Only a root that sends such ECHOs itself relays to loopAddress. So zerotier-one and the previous release are judged by the ECHO alone.
+// Only a root that says so relays to loopAddress. So zerotier-one is judged by the ECHO alone.
+//
+// The members divide the addresses among them, and ask each other about one that misses a probe (otherroots_witnesses.go).
+// otherroots_verdict.go has the decisions.
 const (
-	rootProbeEvery  = 700    // ms between two probes of an address
 	rootEchoEvery   = 5_000  // ms between two ECHOs while the relayed packets return
-	rootProbesLost  = 3      // probes in a row without an answer, after which the verdict changes
-	rootProbesKept  = 3      // the same with an answer, after which a root is well again
 	rootLoopsFor    = 12_000 // ms after an ECHO of a root in which it is expected to relay to loopAddress
 	accusedFor      = 3_000  // ms for which an accusation holds
+	firstPatience   = 700    // ms for the answer of an address whose round trip is not known
+	tickSlack       = 50     // ms by which a tick may seem early
 	rootEventQueue  = 1024
 	rootEchoPayload = 1 + 8
 
@@ -37,6 +40,10 @@ const (
 	flagLoops   = 1 // the sender relays to loopAddress
 	flagAccuses = 2 // the receiver answers the sender, but does not relay
 	flagResets  = 4 // no probe: the token is the address of a client that the sender has lost, and that the receiver should reset
+
+	// A root adds these to its answer, since feature level 6. All other roots return the flags of the ECHO.
+	flagAnswerLoops   = 8  // like flagLoops
+	flagAnswerRescues = 16 // its cluster can move the devices of a dead member by itself
 )
 
 // RootVerdict is what a member has found out about another root at one address.
@@ -50,7 +57,7 @@ const (
 	RootNotRelaying                    // it answers, but does not relay
 )
 
-// OtherRoot is the verdict on one address of another root.
+// OtherRoot is the verdict on one address of another root. An address that another member reaches is well.
 type OtherRoot struct {
 	Root     vl1.Address
 	Endpoint netip.AddrPort
@@ -61,45 +68,29 @@ type OtherRoot struct {
 // watchedRoot is the state of the probes of one address. The maintenance loop owns it.
 type watchedRoot struct {
 	OtherRoot
+	rootEvidence
 	key   vl1.Key
 	to    origin
 	token uint64
+	place int // among the addresses of its root in the same family
 
 	probedMs, echoedMs int64
-	loopsUntilMs       int64
-	rtt                int64 // ms, smoothed
-	probes             probeCounts
-	sentLoop           bool // with the last probe
-	answered, looped   bool // since the last probe
+	deadlineMs         int64 // for the answer to the last probe; 0: it is counted
+	sentLoop           bool  // with the last probe
+	answered, looped   bool  // since the last probe
+
+	rtt          int64 // ms, smoothed; 0: unknown
+	goodMs       int64 // last complete answer
+	promisedMs   int64 // last answer, if it had flagAnswerRescues; otherwise 0
+	loops        bool  // the last answer had flagAnswerLoops
+	loopsUntilMs int64
+	askedUntilMs int64 // until then another member wants to know about it
+	changedMs    int64 // see [rootFate.sinceMs]; while the address is well, the start of its present run of probes
+	takenOver    bool  // see [rootFate]
 }
 
-// probeCounts counts the last probes that had the same result.
-type probeCounts struct{ unanswered, unrelayed, good int }
-
-// count adds the result of a probe.
-func (c *probeCounts) count(answered, relayed bool) {
-	switch {
-	case !answered:
-		*c = probeCounts{unanswered: c.unanswered + 1, unrelayed: c.unrelayed}
-	case !relayed:
-		*c = probeCounts{unrelayed: c.unrelayed + 1}
-	default:
-		*c = probeCounts{good: c.good + 1}
-	}
-}
-
-// judge returns the verdict that follows the present one. It counts probes, not time, so a member that was paused misjudges nobody.
-func (c probeCounts) judge(present RootVerdict) RootVerdict {
-	switch {
-	case c.unanswered >= rootProbesLost:
-		return RootSilent
-	case c.unanswered == 0 && c.unrelayed >= rootProbesLost:
-		return RootNotRelaying
-	case c.good >= rootProbesKept, c.good > 0 && present == RootUnknown:
-		return RootWell
-	}
-	return present
-}
+// inDoubt reports whether the address counts as well, but has missed its last probe.
+func (o *watchedRoot) inDoubt() bool { return o.Verdict == RootWell && o.history.Missed() > 0 }
 
 // rootEvent is a packet of another root, on its way from a worker to the maintenance loop.
 type rootEvent struct {
@@ -123,9 +114,27 @@ func (w *worker) noteRoot(kind rootEventKind, payload []byte, from origin) {
 	if len(payload) != rootEchoPayload {
 		return
 	}
+	if kind == rootEchoed && payload[0]&flagResets != 0 {
+		w.retestPeer(vl1.Address(binary.BigEndian.Uint64(payload[1:])))
+		return
+	}
 	select {
 	case w.root.rootEvents <- rootEvent{kind, payload[0], binary.BigEndian.Uint64(payload[1:]), from.addr.Addr(), w.now}:
 	default: // like a lost packet
+	}
+}
+
+// answerRoot handles the ECHO of another root, and adds the flags of the answer to its payload.
+func (w *worker) answerRoot(payload []byte, from origin) {
+	w.noteRoot(rootEchoed, payload, from)
+	if len(payload) != rootEchoPayload {
+		return
+	}
+	if w.fromRoot(from) {
+		payload[0] |= flagAnswerLoops
+	}
+	if w.around.rescues {
+		payload[0] |= flagAnswerRescues
 	}
 }
 
@@ -145,35 +154,125 @@ type rootWatch struct {
 	planet       *vl1.World // from which all was made
 	all          []*watchedRoot
 	accusedUntil int64 // ms
+	askedMs      int64 // last question to the other members
+	turnMs       int64 // last probe of an address in turn
+	lastSweeps   [sweepKinds]int64
 }
 
-// watchRoots sends the probes that are due. It reports whether a root has failed at an address, or is back there.
-func (w *worker) watchRoots(b *rootWatch, hasClients bool) (changed bool) {
+// at returns the address with an endpoint, or nil.
+func (b *rootWatch) at(endpoint netip.AddrPort) *watchedRoot {
+	if i := slices.IndexFunc(b.all, func(o *watchedRoot) bool { return o.Endpoint == endpoint }); i >= 0 {
+		return b.all[i]
+	}
+	return nil
+}
+
+// watchRoots counts the answers, sends the probes that are due, and returns which clients should choose between the roots again.
+func (w *worker) watchRoots(b *rootWatch, hasClients bool) sweepKind {
 	w.followPlanet(b)
 	for range len(w.root.rootEvents) {
-		if e := <-w.root.rootEvents; e.kind == rootEchoed && e.flags&flagResets != 0 {
-			w.retestPeer(vl1.Address(e.token))
-		} else {
-			b.handle(e)
-		}
+		b.handle(<-w.root.rootEvents)
+	}
+	state := w.root.view.State()
+	mine := shareOf(state, w.root.member)
+	isNeeded := hasClients || mine.members > 1 && state.Peers > 0 // other members rely on its share
+	if !isNeeded || w.root.fenced.Load() {
+		b.pause(isNeeded)
+		return sweepNone
 	}
 	for _, o := range b.all {
-		if w.now-o.probedMs < rootProbeEvery {
-			continue
-		}
-		if !hasClients {
+		o.conclude(mine.members > 1, w.now)
+	}
+	w.probeDue(b, mine)
+	if mine.members > 1 {
+		w.askWitnesses(b)
+	}
+	return b.sweepDue(w.now)
+}
+
+// pause forgets the probes, and the verdicts unless they are still needed.
+func (b *rootWatch) pause(keepVerdicts bool) {
+	for _, o := range b.all {
+		o.rootEvidence, o.deadlineMs = rootEvidence{}, 0
+		if !keepVerdicts {
 			o.Verdict = RootUnknown
 		}
-		if !hasClients || w.root.fenced.Load() || w.root.isUpstreamRoot(o.Root) {
-			o.probedMs, o.probes = 0, probeCounts{}
+	}
+}
+
+// probeDue probes each address as often as its reasons demand, and one of the others in turn.
+func (w *worker) probeDue(b *rootWatch, mine share) {
+	// Periods begin at their multiples, so the probes leave when the process wakes anyway.
+	isDue := func(lastMs, period int64) bool { return (w.now+tickSlack)/period > (lastMs+tickSlack)/period }
+	var oldest *watchedRoot
+	for _, o := range b.all {
+		if o.deadlineMs != 0 || w.root.isUpstreamRoot(o.Root) {
 			continue
 		}
-		if o.probedMs != 0 {
-			changed = o.conclude() || changed
+		reasons := w.reasonsFor(b, o, mine)
+		switch period := reasons.period(); {
+		case period != 0 && isDue(o.probedMs, period), reasons.retries:
+			w.probeRoot(o, reasons.alert)
+		case period == 0 && (oldest == nil || o.probedMs < oldest.probedMs):
+			oldest = o
 		}
-		w.probeRoot(o)
 	}
-	return changed
+	if oldest != nil && isDue(b.turnMs, rootTurnEvery) {
+		b.turnMs = w.now
+		w.probeRoot(oldest, false)
+	}
+}
+
+func (w *worker) reasonsFor(b *rootWatch, o *watchedRoot, mine share) probeReasons {
+	r := probeReasons{retries: o.retries(), alert: w.now < o.askedUntilMs, assigned: mine.has(o.place), via: o.to == w.around.via}
+	rootIsWell, rootIsWatched := false, false
+	for _, other := range b.all {
+		if other.Root != o.Root {
+			continue
+		}
+		reached := other.Verdict == RootWell && !other.unreached()
+		rootIsWell, rootIsWatched = rootIsWell || reached, rootIsWatched || reached && mine.has(other.place)
+		// Its root must say at another address whether it deals with the failure.
+		mayFail := other.WasWell && !other.takenOver && other.history.Missed() > 1 && w.now-other.changedMs < rescueTakes
+		r.alert = r.alert || mayFail && o.Verdict == RootWell
+	}
+	// An address that was never well may be of a family in which this member has no route.
+	r.open = o.Verdict == RootUnknown || !rootIsWell || o.WasWell && (o.Verdict != RootWell || o.unreached())
+	// This member must notice by itself that the whole root fails. And while another member is silent, detours are likely.
+	r.assigned = r.assigned || r.via && (!rootIsWatched || len(w.around.silent) > 0)
+	return r
+}
+
+// sweepDue returns which clients must be reset because addresses have failed or are back.
+func (b *rootWatch) sweepDue(now int64) (due sweepKind) {
+	for _, o := range b.all {
+		promises := func(other *watchedRoot) bool {
+			return other.Root == o.Root && other.Verdict == RootWell && other.promisedMs >= o.changedMs
+		}
+		fate := rootFate{
+			verdict: o.Verdict, wasWell: o.WasWell, takenOver: o.takenOver, sinceMs: o.changedMs, lastSweeps: b.lastSweeps,
+			promised: slices.ContainsFunc(b.all, promises),
+		}
+		var kind sweepKind
+		kind, o.takenOver = fate.sweep(now)
+		due = max(due, kind)
+	}
+	b.lastSweeps[due] = now
+	return due
+}
+
+// nextDue returns the time until the watch needs a tick, apart from the one in each second.
+func (b *rootWatch) nextDue(now int64) int64 {
+	next := int64(rootProbeEvery)
+	for _, o := range b.all {
+		switch {
+		case o.inDoubt(), now < o.askedUntilMs, o.WasWell && o.Verdict == RootSilent && now-o.changedMs < rescueTakes:
+			return 0
+		case o.deadlineMs != 0:
+			next = min(next, o.deadlineMs-tickSlack-now)
+		}
+	}
+	return next
 }
 
 // followPlanet watches the first endpoint at each address of the other roots. A root sees to its further ports by itself.
@@ -189,6 +288,7 @@ func (w *worker) followPlanet(b *rootWatch) {
 		if err != nil || root.Identity.Address == r.self.Address {
 			continue
 		}
+		var places [2]int // by family
 		for _, endpoint := range root.Endpoints {
 			port, hasFamily := r.portFor(endpoint)
 			sameAddress := func(o *watchedRoot) bool {
@@ -202,6 +302,8 @@ func (w *worker) followPlanet(b *rootWatch) {
 				o = before[i]
 			}
 			o.Root, o.Endpoint, o.to = root.Identity.Address, endpoint, origin{addr: endpoint, port: port}
+			o.place = places[family(endpoint.Addr())]
+			places[family(endpoint.Addr())]++
 			b.all = append(b.all, o)
 		}
 	}
@@ -224,24 +326,53 @@ func (b *rootWatch) handle(e rootEvent) {
 				o.loopsUntilMs = e.atMs + rootLoopsFor
 			}
 		case e.token == o.token:
-			o.answered = true
-			o.looped = o.looped || e.kind == rootLooped
-			o.rtt += (e.atMs - o.probedMs - o.rtt) / 4
+			o.noteAnswer(e)
 		}
 	}
 }
 
-// conclude counts the last probe, and reports whether clients should choose between the roots again.
-func (o *watchedRoot) conclude() (changed bool) {
-	o.probes.count(o.answered, o.looped || !o.sentLoop)
-	before := o.Verdict
-	o.Verdict = o.probes.judge(before)
-	o.WasWell = o.WasWell || o.Verdict == RootWell
-	return o.Verdict != before && before != RootUnknown
+func (o *watchedRoot) noteAnswer(e rootEvent) {
+	isFirstTry := o.deadlineMs != 0 && !o.answered && o.history.Missed() == 0 // otherwise it may answer an earlier probe
+	if sample := max(1, e.atMs-o.probedMs); isFirstTry {
+		o.rtt = (3*cmp.Or(o.rtt, sample) + sample) / 4
+	}
+	o.answered = true
+	if e.kind == rootLooped {
+		o.looped = true
+	} else {
+		o.loops, o.promisedMs = e.flags&flagAnswerLoops != 0, 0
+		if e.flags&flagAnswerRescues != 0 {
+			o.promisedMs = e.atMs
+		}
+	}
+	if o.looped || !o.sentLoop {
+		o.goodMs = e.atMs
+	}
 }
 
-func (w *worker) probeRoot(o *watchedRoot) {
-	if !o.looped || w.now-o.echoedMs >= rootEchoEvery || o.Verdict == RootNotRelaying {
+// conclude counts the last probe if it is answered or overdue, and updates the verdict.
+func (o *watchedRoot) conclude(hasWitnesses bool, now int64) {
+	relayed := o.looped || !o.sentLoop
+	if o.deadlineMs != 0 && (o.answered && relayed || now >= o.deadlineMs-tickSlack) {
+		o.deadlineMs = 0
+		o.add(o.answered, relayed, now)
+	}
+	before := o.Verdict
+	o.Verdict = o.verdict(before, hasWitnesses, now)
+	if before == RootWell || before != o.Verdict {
+		o.changedMs = o.runSinceMs
+	}
+	if before != RootNotRelaying && o.Verdict == RootNotRelaying {
+		// A reset moves clients only after the accusation has made that member step back. So it leaves at once, and no earlier sweep counts.
+		o.changedMs, o.probedMs, o.deadlineMs = now, 0, 0
+	}
+	o.WasWell = o.WasWell || o.Verdict == RootWell
+}
+
+// probeRoot sends a probe. wantsFlags means that the flags of the answer are needed now.
+func (w *worker) probeRoot(o *watchedRoot, wantsFlags bool) {
+	o.sentLoop = o.loops || w.now < o.loopsUntilMs
+	if wantsFlags || !o.sentLoop || !o.looped || w.now-o.echoedMs >= rootEchoEvery-tickSlack || o.Verdict == RootNotRelaying {
 		flags := byte(flagLoops)
 		if o.Verdict == RootNotRelaying {
 			flags |= flagAccuses
@@ -250,13 +381,24 @@ func (w *worker) probeRoot(o *watchedRoot) {
 		p := binary.BigEndian.AppendUint64(append(w.packet(o.Root, vl1.VerbEcho), flags), o.token)
 		w.sealWith(o.to, &o.key, vl1.SuiteSalsa, p)
 	}
-	o.probedMs, o.sentLoop = w.now, w.now < o.loopsUntilMs
-	o.answered, o.looped = false, false
 	if o.sentLoop {
 		p := binary.BigEndian.AppendUint64(append(w.packet(loopAddress, vl1.VerbNop), 0), o.token)
 		w.used += len(p)
 		w.post(o.to, p)
 	}
+	o.probedMs, o.deadlineMs = w.now, w.now+o.patience()
+	o.answered, o.looped = false, false
+}
+
+// patience returns how long the answer to the next probe may take. Retries overlap, and the answer to any of them counts.
+func (o *watchedRoot) patience() int64 {
+	switch {
+	case o.rtt == 0:
+		return firstPatience
+	case o.retries():
+		return rootRetryEvery
+	}
+	return min(o.rtt*5/4+rootRetryEvery, rootProbeEvery)
 }
 
 // askOtherRootToReset has a client reset by another root, which may reach it in a family that this one does not.
@@ -272,7 +414,7 @@ func (w *worker) askOtherRootToReset(peer vl1.Address) {
 func (b *rootWatch) nearest(present origin) (best *watchedRoot) {
 	cost := func(o *watchedRoot) int64 {
 		switch {
-		case o.probes.good == 0:
+		case o.counts.good == 0:
 			return rootLoopsFor
 		case o.to == present:
 			return o.rtt/2 - 1
@@ -280,7 +422,7 @@ func (b *rootWatch) nearest(present origin) (best *watchedRoot) {
 		return o.rtt
 	}
 	for _, o := range b.all {
-		if o.Verdict == RootWell && (best == nil || cost(o) < cost(best)) {
+		if o.Verdict == RootWell && !o.unreached() && (best == nil || cost(o) < cost(best)) {
 			best = o
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/loss"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -32,6 +33,9 @@ type partners struct {
 	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
 
 	beforeRelay atomic.Pointer[path] // its last direct path before it came through the TCP relay of another root, or nil
+
+	// echoLoss has the pulses of the peer, and the ECHOs of the checks that it has passed. Only the maintenance loop uses it.
+	echoLoss loss.History
 }
 
 // partnersOrNew returns the partners of a session. Most peers never have one, so the first call allocates them.

@@ -29,6 +29,9 @@ func (s *session) sincePulse(now int64) int64 {
 	return int64(since)
 }
 
+// relaysHere reports whether the pulse of a client comes to this member.
+func (s *session) relaysHere(now int64) bool { return s.sincePulse(now) <= pulseOverdue }
+
 // notePulse handles a direct request for the identity of a root. It reports whether the request belongs to a pulse that has had its answer.
 func (w *worker) notePulse(s *session, at *path) (answered bool) {
 	since, v6 := s.sincePulse(w.now), !at.addr.Addr().Is4()
@@ -71,6 +74,7 @@ func (w *worker) checkPulse(c *checks, e check) {
 		c.add(movedWithin, check{s: s, stopped: at})
 		return
 	}
+	s.noteEchoes(1)
 	w.watchPulse(c, s)
 	v6 := !s.marks.has(markPulseV6) // the other family
 	switch {

@@ -274,6 +274,8 @@ type LinkSender interface {
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
 //	retest     peer 5 | family: a partner of your peer, or another root, has lost a path; reset your peer
 //	predict    see [nat.Message]
+//	doubted    addresses of another root that miss the probes of this member (otherroots_witnesses.go)
+//	reached    the answer: those of them that this member reaches
 //	sample     peer 5 | family | round trip in ms 2: the result of a probe; from feature level 6 on
 const (
 	kindIntroduce  byte = 1
@@ -297,6 +299,8 @@ const (
 	kindCheck        byte = 18
 	kindRetest       byte = 19
 	kindPredict      byte = 20
+	kindRootDoubted  byte = 21
+	kindRootReached  byte = 22
 	kindSample       byte = 30
 )
 
@@ -415,6 +419,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.partnersFromMember(body)
 	case kindPredict:
 		w.predictionFromMember(body)
+	case kindRootDoubted, kindRootReached:
+		w.queueRootMessage(member, kind, body)
 	case kindSample:
 		w.sampleFromMember(member, body)
 	case kindUpstream:

@@ -126,6 +126,7 @@ func (s *session) adopt(at *path, now int64) *path {
 	p, _ := s.pathOrNew(at.origin, now)
 	if p != at {
 		p.heard.Store(max(p.heard.Load(), at.heard.Load()))
+		p.earn(maxCredit) // its address has answered on at
 	}
 	return p
 }

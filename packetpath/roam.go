@@ -163,7 +163,7 @@ func (w *worker) roamRound(b *roamBook, r *roam) (over bool) {
 	}
 	if !r.certain {
 		if s.protocol() >= echoUngated {
-			r.dueMs = w.now + max(probeFaster, 2*r.at.rtt.Load())
+			r.dueMs = w.now + max(probeFaster, 2*int64(r.at.rtt.Load()))
 		}
 		return r.before == nil
 	}

@@ -28,13 +28,14 @@ type Version struct {
 	Revision     uint16
 }
 
-// Options configure a Root. Link, Silence, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
+// Options configure a Root. Link, Silence, Hearing, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
 type Options struct {
 	Sockets *Sockets
 	Member  table.MemberID    // ID of this member in the log
 	Link    func() LinkSender // returns a sender to the other members, one for each worker; nil: there are none
 	// Silence returns how long another member has not been heard, and false if it never was. nil: only the log tells.
 	Silence  func(member uint16) (time.Duration, bool)
+	Hearing  Hearing // nil: each silence counts, and is noticed up to a second late
 	Identity *vl1.SecretIdentity
 	View     *fsm.View
 	Sink     Sink
@@ -71,6 +72,7 @@ type Root struct {
 	member   table.MemberID
 	link     func() LinkSender
 	silence  func(member uint16) (time.Duration, bool)
+	hearing  Hearing // nil: none
 	around   atomic.Pointer[surroundings]
 	fenced   atomic.Bool
 	self     *vl1.SecretIdentity
@@ -105,6 +107,7 @@ type Root struct {
 	roamedPartners chan roamedPartner // to the maintenance loop
 	requests       chan request       // to the maintenance loop
 	rootEvents     chan rootEvent     // to the maintenance loop
+	rootMessages   chan rootMessage   // to the maintenance loop
 
 	start     <-chan struct{}                 // see [Options.Start]
 	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
@@ -144,7 +147,7 @@ func New(o Options) *Root {
 	r := &Root{
 		sockets: o.Sockets, tcp: o.TCP, lane: o.Lane, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink,
 		groups: o.Groups, limits: o.Limits, version: o.Version, keepWarm: o.KeepWarm, aes: o.AES, hashing: o.Hashing,
-		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start, silence: o.Silence,
+		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start, silence: o.Silence, hearing: o.Hearing,
 		started: now, startedMS: now.UnixMilli(),
 		sessions:  newSessionTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
@@ -161,6 +164,7 @@ func New(o Options) *Root {
 	}
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
+	r.rootMessages = make(chan rootMessage, rootEventQueue)
 	r.around.Store(&surroundings{})
 	r.predictor = newPredictor(o.Prediction)
 	if o.Handoffs != nil && o.Link != nil {

@@ -40,7 +40,8 @@ type path struct {
 	earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see repeatChallenge)
 	earlierID atomic.Uint64
 	kept      atomic.Int64  // ms, last packet of a kind that clients send only on paths that they keep (see keeps)
-	rtt       atomic.Int64  // ms, of the last answered ECHO; 0: unknown
+	rtt       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
+	credit    atomic.Int32  // bytes that it may get while it is not confirmed (budget.go)
 	confirmed atomic.Bool   // the peer answered an ECHO here
 	sentTo    atomic.Uint32 // port of this member in its last HELLO; 0: unknown
 
@@ -129,6 +130,7 @@ const (
 	markMeasured4                  // the handoff manager is measuring it in IPv4
 	markMeasured6                  // the same in IPv6
 	markProbed                     // this member probes it for another one
+	markSpared                     // the last sweep has not reset it, because it relayed through this member
 )
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
@@ -292,7 +294,7 @@ func (s *session) confirm(from origin, echoID uint64, now int64) (rtt int64, fre
 	p.proved.Store(sent)
 	p.doubts.Store(0)
 	rtt = max(1, now-sent)
-	p.rtt.Store(rtt)
+	p.rtt.Store(int32(rtt))
 	if p.confirmed.Load() {
 		return rtt, false
 	}

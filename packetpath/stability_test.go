@@ -216,7 +216,7 @@ func (s *world) measureAndDecide(t *traveller) steer.Decision {
 	c, state := s.managers[t.at], s.fsm.View().State()
 	c.w.now = s.now
 	sample := func(member int) int64 { return max(1, int64(math.Round(s.rtt(t, member)))) }
-	t.session.v4.Load().rtt.Store(sample(t.at))
+	t.session.v4.Load().rtt.Store(int32(sample(t.at)))
 	var rec table.Record
 	state.Peer(t.address, &rec)
 	c.measureIfDue(state, t.session, &rec, false)

@@ -17,7 +17,7 @@ import (
 //	  │◄────────────── probeReady ─┤ unless the NAT is open
 //	  ├── RENDEZVOUS: the root is at the standby ─────────►│
 //	  │                           │◄──────────────── ECHO ──┤ it opens the NAT
-//	  │                           ├── ECHO, hops 1 ────────►│ after each peers.keep_warm of silence
+//	  │                           ├── ECHO, hops 1 ────────►│ at once, and after each peers.keep_warm of silence
 //	  │                           │◄────────────────── OK ──┤
 //
 // As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
@@ -32,8 +32,9 @@ const (
 
 // standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
 type standby struct {
-	until atomic.Int64         // ms
-	at    atomic.Pointer[path] // where the peer answers; nil: it has sent nothing yet
+	until      atomic.Int64         // ms
+	at         atomic.Pointer[path] // where the peer answers, so it is confirmed; nil: nowhere
+	challenged atomic.Pointer[path] // the source of its last ECHO, until that has answered; may be nil
 }
 
 // watchMembers notes when a member starts, stops or drains. Peers may have another standby then, or one that has forgotten them.
@@ -131,17 +132,16 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 	if p.Hops() != 0 {
 		return false
 	}
-	at := sb.at.Load()
-	same := at != nil && at.origin == from
+	at := sb.pathFrom(from)
+	same := at != nil
 	switch p.Verb() {
 	case vl1.VerbEcho:
 		if s.uses(from, w.now) {
 			return false
 		}
 		w.noteReopened(s)
-		if !same {
-			at = &path{origin: from}
-			sb.at.Store(at)
+		if !same || !at.confirmed.Load() {
+			at = w.challengeAsStandby(s, sb, from)
 		}
 	case vl1.VerbOK:
 		inRe, id, _, err := vl1.DecodeOK(p)
@@ -153,6 +153,10 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 			return s.find(from) == nil // late or repeated, unless it answers an ECHO on a real path
 		}
 		at.missed.Store(0)
+		if !at.confirmed.Swap(true) {
+			sb.at.Store(at)
+			sb.challenged.CompareAndSwap(at, nil)
+		}
 	case vl1.VerbPushDirectPaths: // clients send their addresses with other answers now and then
 		return same
 	default:
@@ -162,6 +166,35 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 	s.heard.Store(w.now)
 	at.heard.Store(w.now)
 	return true
+}
+
+// pathFrom returns the path of the standby with an origin, or nil.
+func (sb *standby) pathFrom(from origin) *path {
+	for _, at := range [2]*path{sb.at.Load(), sb.challenged.Load()} {
+		if at != nil && at.origin == from {
+			return at
+		}
+	}
+	return nil
+}
+
+// challengeAsStandby answers an ECHO from a new source with a challenge. Until that is answered, the peer stays where it was.
+func (w *worker) challengeAsStandby(s *session, sb *standby, from origin) *path {
+	at := sb.pathFrom(from)
+	if at == nil {
+		at = &path{origin: from}
+		sb.challenged.Store(at)
+	}
+	w.saveBudget(at)
+	p := w.challengePacket(s)
+	if at.echoID.Load() != 0 && w.now-at.echoed.Load() < proveEvery || !w.afford(at, p) {
+		return at
+	}
+	p.SetHops(1) // so it may also go to a peer that this member has just handed off
+	w.inc(Challenges)
+	at.echoed.Store(w.now)
+	at.echoID.Store(w.sealWith(from, &s.key, w.suiteFor(s), p))
+	return at
 }
 
 // keepStandbyOpen keeps the NAT of a peer open, if this member is its standby.
@@ -206,7 +239,7 @@ func (w *worker) askToOpen(s *session) {
 	}
 }
 
-// standbyPath returns the path to a peer if this member is its standby, or else nil.
+// standbyPath returns the path to a peer if this member is its standby and the peer has answered there, or else nil.
 func (r *Root) standbyPath(a vl1.Address) *path {
 	if s := r.sessions.get(a); s != nil {
 		if sb := s.standby.Load(); sb != nil {

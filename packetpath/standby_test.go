@@ -105,3 +105,34 @@ func TestAClientForgetsADeadMemberAtOnceIfAnotherHasItsOtherFamily(t *testing.T)
 		}
 	})
 }
+
+// The ECHO of a device may bear any source address. Neither the standby nor the failover may send more there than has come from there.
+func TestASilentAddressGetsNoMoreThanItHasSent(t *testing.T) {
+	for name, at := range map[string]int{"at the member": 0, "at the standby": 1} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+				l.rescue(nil)
+				c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000")}
+				c.hello(nil)
+				c.live(time.Minute)
+				forged := &probedClient{client: c.from("192.0.2.99:40000")}
+				echo := forged.packet(vl1.VerbEcho)
+				forged.sendTo(l.nodes[at].v4, echo)
+				c.live(10 * time.Second)
+				l.nodes[0].stop()
+				l.lose(1)
+				c.live(time.Minute)
+				got := 0
+				for b, _ := forged.datagram(); b != nil; b, _ = forged.datagram() {
+					got += len(b)
+				}
+				if got == 0 || got > len(echo) {
+					t.Errorf("the address has sent %d bytes, and got %d", len(echo), got)
+				}
+				if len(c.redirects) == 0 {
+					t.Error("the device has got no redirect at its true address")
+				}
+			})
+		})
+	}
+}

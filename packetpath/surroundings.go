@@ -10,12 +10,38 @@ import (
 )
 
 const (
-	// Members probe each other once a second.
+	// The link expects something of a member at least once a second.
 	memberSilentAfter = 1500 * time.Millisecond
 	// The further times count ticks of the maintenance loop, so a member that was paused misjudges nobody.
 	memberApartAfter = 5  // ticks of silence after which a member no longer counts for a majority
-	memberLostAfter  = 25 // the same after which the standbys of its peers do not wait for the log
+	memberLostAfter  = 10 // the same after which the standbys of its peers do not wait for the log
+	memberLostAlone  = 25 // the same while the other members cannot be asked
 )
+
+// Hearing tells more about the silence of other members. The link between the members implements it.
+type Hearing interface {
+	// MayBeLoss reports whether the measured loss explains the silence of a member.
+	MayBeLoss(member uint16) bool
+	// Witnessed reports whether a third member has just heard it.
+	Witnessed(member uint16) bool
+	// Overdue receives a value when a member begins to be silent.
+	Overdue() <-chan struct{}
+}
+
+// silence is what this member knows about another one that it does not hear.
+type silence struct {
+	ticks                int
+	mayBeLoss, witnessed bool // see [Hearing]
+	othersAsked          bool
+}
+
+// isApart reports whether the member no longer counts for a majority.
+func (s silence) isApart() bool { return s.ticks >= memberApartAfter && !s.mayBeLoss && !s.witnessed }
+
+// isLost reports whether the standbys of its peers should offer themselves.
+func (s silence) isLost() bool {
+	return s.isApart() && (s.ticks >= memberLostAlone || s.othersAsked && s.ticks >= memberLostAfter)
+}
 
 // surroundings is what this member hears of other members and other roots. It is newer than the log, and needs no quorum. The maintenance
 // loop publishes it, and it never changes afterwards.
@@ -26,6 +52,7 @@ type surroundings struct {
 	silent    []table.MemberID // up in the log, but not heard
 	lost      []table.MemberID // those that have been silent for long
 	stepsBack bool             // clients should prefer any other way, see takeover.go
+	rescues   bool             // this cluster can move the clients of a dead member, so other roots need not
 }
 
 func (a *surroundings) hears(m table.MemberID) bool { return !slices.Contains(a.silent, m) }
@@ -34,7 +61,7 @@ func (a *surroundings) hasOtherRoot() bool { return a.via.addr.IsValid() }
 
 func (a *surroundings) equal(b *surroundings) bool {
 	sameMembers := slices.Equal(a.silent, b.silent) && slices.Equal(a.lost, b.lost)
-	return sameMembers && a.via == b.via && a.stepsBack == b.stepsBack && slices.Equal(a.roots, b.roots)
+	return sameMembers && a.via == b.via && a.stepsBack == b.stepsBack && a.rescues == b.rescues && slices.Equal(a.roots, b.roots)
 }
 
 // lookout finds out the surroundings. The maintenance loop owns it.
@@ -45,10 +72,10 @@ type lookout struct {
 	next        surroundings
 }
 
-// lookAround publishes the surroundings, and reports whether they changed so that clients should test their paths.
-func (w *worker) lookAround(l *lookout, hasClients bool) (alarm bool) {
+// lookAround publishes the surroundings, and returns which clients should test their paths because these have changed.
+func (w *worker) lookAround(l *lookout, hasClients bool) (due sweepKind) {
 	r, next := w.root, &l.next
-	alarm = w.watchRoots(&l.roots, hasClients)
+	due = w.watchRoots(&l.roots, hasClients)
 	*next = surroundings{roots: next.roots[:0], silent: next.silent[:0], lost: next.lost[:0]}
 	for _, o := range l.roots.all {
 		next.roots = append(next.roots, o.OtherRoot)
@@ -58,7 +85,10 @@ func (w *worker) lookAround(l *lookout, hasClients bool) (alarm bool) {
 	}
 	inMinority := w.listenToMembers(l)
 	next.stepsBack = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil
-	alarm = w.hasReturned(l) || w.around.stepsBack && !next.stepsBack || alarm
+	next.rescues = !next.stepsBack && canRescue(r.view.State(), next)
+	if w.hasReturned(l) || w.around.stepsBack && !next.stepsBack {
+		due = sweepAll
+	}
 
 	if !next.equal(w.around) {
 		published := *next
@@ -69,7 +99,25 @@ func (w *worker) lookAround(l *lookout, hasClients bool) (alarm bool) {
 		w.around = &published
 		r.around.Store(&published)
 	}
-	return alarm
+	return due
+}
+
+// canRescue reports whether the log could declare a dead member down now, and the others would take its clients. If two members are
+// silent, one may be the standby for clients of the other.
+func canRescue(state *fsm.State, around *surroundings) bool {
+	voters, heard := 0, 0
+	for _, server := range state.Voters.Servers {
+		if !server.Voter {
+			continue
+		}
+		voters++
+		m, isMember := state.Member(fsm.ServerMember(server.ID))
+		if isMember && m.Status == fsm.StatusUp && around.hears(m.ID) {
+			heard++
+		}
+	}
+	isOn := state.Settings.RescueRate != 0 && state.Settings.MemberLostAfter != 0
+	return isOn && len(state.Members) > 1 && len(around.silent) <= 1 && 2*heard > voters
 }
 
 // listenToMembers notes the members that are silent, and reports whether this member hears no more than half of those that are up.
@@ -87,17 +135,22 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 			continue
 		}
 		up++
-		silence, ever := r.silence(uint16(m.ID))
-		if !ever || silence < memberSilentAfter {
+		silentFor, ever := r.silence(uint16(m.ID))
+		if !ever || silentFor < memberSilentAfter {
 			delete(l.silentTicks, m.ID)
 			continue
 		}
 		l.silentTicks[m.ID]++
 		l.next.silent = append(l.next.silent, m.ID)
-		if l.silentTicks[m.ID] >= memberApartAfter {
+		s := silence{ticks: l.silentTicks[m.ID]}
+		if r.hearing != nil {
+			s.mayBeLoss, s.witnessed = r.hearing.MayBeLoss(uint16(m.ID)), r.hearing.Witnessed(uint16(m.ID))
+			s.othersAsked = state.Feature() >= witnessLevel
+		}
+		if s.isApart() {
 			apart++
 		}
-		if l.silentTicks[m.ID] >= memberLostAfter {
+		if s.isLost() {
 			l.next.lost = append(l.next.lost, m.ID)
 		}
 	}

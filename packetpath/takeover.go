@@ -8,8 +8,10 @@ import (
 )
 
 // A client relays through the root with the lowest latency, and stays with a dead one for minutes. But after a reset (reset.go) it uses only
-// the paths that answer. So when another root fails at an address, this member resets all its clients. Those that used the address come
-// here, and the others stay where they are. When the root is back, a second reset finds its paths again.
+// the paths that answer. So when another root fails at an address, this member resets the clients that do not relay through it.
+// Those that used the address come here, and the others stay where they are. When the root is back, a reset of all finds its paths again.
+// Neither is needed if the other root says that it moves the clients of its dead members by itself: it knows which they are,
+// except for old clients.
 //
 // The client makes the choice, from what it reaches. So a wrong verdict costs a few packets and moves nobody, and the roots need not agree.
 //
@@ -29,27 +31,51 @@ const (
 	correctingAnswers = 8
 )
 
-// sweep resets all clients of this member. The maintenance loop owns it.
+// sweepKind is which clients a sweep resets. A greater kind includes the lesser.
+type sweepKind uint8
+
+const (
+	sweepNone   sweepKind = iota
+	sweepOld              // clients before 1.10.3: they use any member, so no root knows whether a dead one affects them
+	sweepStrays           // those that may relay through another root
+	sweepAll
+	sweepKinds
+)
+
+// sweep resets the clients of this member. The maintenance loop owns it.
 type sweep struct {
-	wanted     bool
-	begun      Bucket
-	shardsLeft int
+	wanted, running sweepKind
+	begun           Bucket
+	shardsLeft      int
 }
 
 // advanceSweep begins a sweep if one is wanted, and goes on with the present one.
 func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
 	r := w.root
 	if r.fenced.Load() || !r.TakesOver() {
-		sw.wanted, sw.shardsLeft = false, 0
+		sw.wanted, sw.shardsLeft = sweepNone, 0
 		return
 	}
-	if sw.wanted && sw.begun.Take(w.now, 1, sweepRate, sweepBurst) {
-		sw.wanted, sw.shardsLeft = false, sessionShards
-		w.inc(Sweeps)
+	if sw.shardsLeft == 0 {
+		sw.running = sweepNone
+	}
+	if sw.wanted != sweepNone && sw.begun.Take(w.now, 1, sweepRate, sweepBurst) {
+		sw.running, sw.wanted, sw.shardsLeft = max(sw.running, sw.wanted), sweepNone, sessionShards
+		if sw.running != sweepOld {
+			w.inc(Sweeps)
+		}
 	}
 	for budget := sweepPerTick; budget > 0 && sw.shardsLeft > 0 && len(b.resets) < maxRoams/2; {
 		sw.shardsLeft--
 		r.sessions.each(sw.shardsLeft, func(s *session) {
+			if sw.running == sweepOld && s.settled() {
+				return
+			}
+			spared := sw.running == sweepStrays && s.relaysHere(w.now)
+			s.marks.set(markSpared, spared)
+			if spared {
+				return
+			}
 			s.marks.set(markOwedReset, true)
 			s.considerNotBefore(w.now + sweepFirst)
 			if w.sweepSession(b, s) {
@@ -59,8 +85,13 @@ func (w *worker) advanceSweep(sw *sweep, b *roamBook) {
 	}
 }
 
-// finishSweep repeats the reset of a client that did not answer it, as soon as the client is heard again.
+// finishSweep repeats the reset of a client that did not answer it, as soon as the client is heard again. It also resets a client
+// that the sweep has spared, when that turns to another root.
 func (w *worker) finishSweep(b *roamBook, s *session) {
+	if s.marks.has(markSpared) && !s.relaysHere(w.now) {
+		s.marks.set(markSpared, false)
+		s.marks.set(markOwedReset, true)
+	}
 	if !s.marks.has(markOwedReset) || w.root.fenced.Load() {
 		return
 	}
@@ -78,7 +109,7 @@ func (w *worker) sweepSession(b *roamBook, s *session) bool {
 	}
 	_, elsewhere := w.elsewhere(s.id.Address, s)
 	// The reset revives the path here. A client that uses this member needs none if another root has just suspended that path.
-	wouldReturn := w.around.stepsBack && s.sincePulse(w.now) <= pulseOverdue
+	wouldReturn := w.around.stepsBack && s.relaysHere(w.now)
 	if at == nil || elsewhere || wouldReturn || !w.isClient(s) {
 		s.marks.set(markOwedReset, false)
 		return false
@@ -158,7 +189,7 @@ func revivesPath(p vl1.Packet) bool {
 	return err == nil && inRe == vl1.VerbHello
 }
 
-// TakesOver reports whether this member resets its clients when another root fails.
+// TakesOver reports whether this member resets clients when another root fails.
 func (r *Root) TakesOver() bool { return r.view.State().Settings.RescueRate != 0 }
 
 // StepsBack reports whether this member makes its clients prefer any other member or root, because it cannot relay to all devices.

@@ -508,21 +508,17 @@ func (w *worker) verb(s *session, at *path, p vl1.Packet, from origin) {
 	}
 }
 
-// challenge sends the ECHO that confirms a path, at most every two seconds. It is never larger than the packet that it follows.
+// challenge sends the ECHO that confirms a path, at most every two seconds.
 func (w *worker) challenge(s *session, at *path) {
+	w.saveBudget(at)
 	last := at.echoed.Load()
 	if w.now-last < challengeEvery {
 		return
 	}
 	p := w.challengePacket(s)
-	if len(p) > w.budget {
-		w.inc(UnconfirmedWithheld)
-		return // a longer packet may follow soon
-	}
-	if !at.echoed.CompareAndSwap(last, w.now) {
+	if !w.afford(at, p) || !at.echoed.CompareAndSwap(last, w.now) {
 		return
 	}
-	w.budget -= len(p)
 	w.inc(Challenges)
 	at.echoID.Store(w.seal(at.origin, s, p))
 }

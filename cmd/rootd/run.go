@@ -377,7 +377,7 @@ func (m *member) wire() error {
 	}
 	if c.Network != nil {
 		o.Handoffs = m.reporter
-		o.Silence = c.Network.Link.Silence
+		o.Silence, o.Hearing = c.Network.Link.Silence, c.Network.Link
 		o.Link = func() packetpath.LinkSender { return c.Network.Link.NewSender() }
 	}
 	if m.spare != nil {

@@ -58,6 +58,7 @@ const (
 	logWithin   = 3 * time.Second
 
 	rollRepeats = 3
+	mostRepeats = 10 // if the silence may be loss
 	rollPause   = 330 * time.Millisecond
 )
 
@@ -108,7 +109,7 @@ func (c *endpointChecker) step(ctx context.Context, suspect bool) {
 	c.followTrial()
 	c.publish(ctx)
 	c.showDeserted()
-	c.watch.update(ctx, c.watched(), otherMembersUp(state, me.ID))
+	c.watch.update(ctx, c.watched(), cluster.Ring(state, me.ID))
 }
 
 // adopt begins with new endpoints. Verdicts of an earlier process stand until a check changes them.
@@ -176,12 +177,11 @@ func (c *endpointChecker) gather(ctx context.Context) []evidence {
 	var testimonies []cluster.Testimony
 	var wg sync.WaitGroup
 	wg.Go(func() { testimonies = c.cluster.Witnesses.Check(ctx, c.endpoints) })
-	attendance := c.callRoll(ctx)
+	c.callRoll(ctx)
 	wg.Wait()
-	all := make([]evidence, len(c.endpoints))
+	all := c.outlastLoss(ctx, testimonies)
 	for i, endpoint := range c.endpoints {
 		e := &all[i]
-		*e = evidence{testimonies[i], attendance[i]}
 		inDoubt := c.findings[endpoint].closed() || e.Answered == 0 && len(e.Silent) > 0
 		if inDoubt && e.Testimony == (cluster.Testimony{}) {
 			wg.Go(func() { e.Testimony = c.cluster.Witnesses.CheckOwn(ctx, endpoint) })
@@ -192,16 +192,34 @@ func (c *endpointChecker) gather(ctx context.Context) []evidence {
 }
 
 // callRoll asks the chosen clients, and asks again while an endpoint lacks answers.
-func (c *endpointChecker) callRoll(ctx context.Context) []packetpath.Attendance {
+func (c *endpointChecker) callRoll(ctx context.Context) {
 	c.roll.Call()
 	for try := 1; ; try++ {
 		wait.For(ctx, rollPause)
 		all := c.roll.Attendance()
 		lacksAnswers := slices.ContainsFunc(all, func(a packetpath.Attendance) bool { return len(a.Silent) > a.Answered })
 		if !lacksAnswers || try == rollRepeats {
+			return
+		}
+		c.roll.Repeat()
+	}
+}
+
+// outlastLoss returns the evidence about each endpoint. It first asks the silent clients again, while loss may explain their silence.
+func (c *endpointChecker) outlastLoss(ctx context.Context, testimonies []cluster.Testimony) []evidence {
+	others := len(cluster.Ring(c.cluster.View().State(), c.cluster.ID()))
+	all := make([]evidence, len(c.endpoints))
+	for try := rollRepeats; ; try++ {
+		mayBeLoss := false
+		for i, attendance := range c.roll.Attendance() {
+			all[i] = evidence{testimonies[i], attendance}
+			mayBeLoss = mayBeLoss || all[i].mayBeLoss(others) && !c.findings[c.endpoints[i]].closed()
+		}
+		if !mayBeLoss || try == mostRepeats {
 			return all
 		}
 		c.roll.Repeat()
+		wait.For(ctx, rollPause)
 	}
 }
 

@@ -70,3 +70,27 @@ func TestTrafficStops(t *testing.T) {
 		}
 	}
 }
+
+func TestSilentClientsMayBeLoss(t *testing.T) {
+	for _, c := range []struct {
+		name                                      string
+		others, reached, failed, answered, silent int
+		want                                      bool
+	}{
+		{"all is well", 5, 5, 0, 3, 1, false},
+		{"members reach it, and one client is silent", 5, 5, 0, 0, 1, false},
+		{"members reach it, and all clients are silent", 5, 5, 0, 0, 2, true},
+		{"only one member has answered", 5, 0, 1, 1, 2, true},
+		{"the only other member has answered", 1, 0, 1, 0, 2, false},
+		{"two members confirm it", 5, 0, 2, 0, 2, false},
+		{"no member has answered", 5, 0, 0, 0, 2, true},
+		{"there is no other member", 0, 0, 0, 0, 2, false},
+	} {
+		var e evidence
+		e.Reached, e.Failed = c.reached, c.failed
+		e.Answered, e.Silent, e.SilentAddresses = c.answered, make([]vl1.Address, c.silent), c.silent
+		if got := e.mayBeLoss(c.others); got != c.want {
+			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		}
+	}
+}

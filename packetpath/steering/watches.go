@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/wait"
@@ -77,19 +76,4 @@ func (w *watches) run(ctx context.Context, endpoints []netip.AddrPort, members [
 			return
 		}
 	}
-}
-
-// otherMembersUp returns the members that are up, beginning after self. So each member of a healthy cluster watches one other.
-func otherMembersUp(state *fsm.State, self table.MemberID) []table.MemberID {
-	var before, after []table.MemberID
-	for i := range state.Members {
-		switch m := &state.Members[i]; {
-		case m.Status != fsm.StatusUp:
-		case m.ID < self:
-			before = append(before, m.ID)
-		case m.ID > self:
-			after = append(after, m.ID)
-		}
-	}
-	return append(after, before...)
 }
