@@ -130,6 +130,11 @@ worlds: ## Run whole members in virtual time for long: random faults, dying lead
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
 	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
 
+.PHONY: weather
+weather: ## Run two clusters of six through loss, queues and dead links in virtual time, and count their idle bytes [WEATHER=1h] [SEEDS=3] [SEED=1]
+	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/rootd \
+		-world.weather $(or $(WEATHER),1h) -world.seeds $(or $(SEEDS),3) -world.seed $(or $(SEED),1)
+
 .PHONY: disasters
 disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1]
 	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/cities"
+	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/udp/udptest"
 )
@@ -37,7 +38,19 @@ type earth struct {
 	bad    float64                                              // share of all datagrams that is lost
 	drops  firewall                                             // nil: none
 	filter func(to netip.AddrPort, datagram []byte) (drop bool) // nil: none
+
+	weather map[[2]int]weather // from, to: places
+	traffic traffic
 }
+
+// weather is the state of a link in one direction. The zero value is a good link.
+type weather struct {
+	loss  float64       // share of the packets; TCP retransmits them
+	queue time.Duration // added to each packet
+}
+
+// anywhere stands for all places at the other end of a link, those of devices included.
+var anywhere = place{number: -1}
 
 // place is the location of a host or client. Each has a unique number.
 type place struct {
@@ -55,7 +68,7 @@ func newEarth(t testing.TB, seed uint64) *earth {
 	e := &earth{
 		seed: seed, udp: udptest.NewNetwork(), tcp: muxtest.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
 		ports: []uint16{clientPort}, places: map[netip.Addr]place{}, cuts: map[[2]int]bool{}, stalls: map[int]time.Time{},
-		cities: table, rtt: table.RoundTrip, firstOctet: 10,
+		cities: table, rtt: table.RoundTrip, firstOctet: 10, weather: map[[2]int]weather{}, traffic: traffic{},
 	}
 	e.udp.SetFate(e.fate)
 	e.setLoss(0)
@@ -93,6 +106,11 @@ func (e *earth) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 	defer e.mu.Unlock()
 	a, b := e.places[from.Addr()], e.places[to.Addr()]
 	f := udptest.Fate{Delay: e.oneWay(a, b), Drop: e.cuts[[2]int{a.number, b.number}]}
+	if w := e.weatherOf(a, b); w != (weather{}) {
+		f.Delay += w.queue
+		f.Drop = f.Drop || e.rnd.Float64() < w.loss
+	}
+	e.countDatagram(from, to, len(datagram))
 	if a.member && b.member && a != b && e.rnd.Float64() < e.loss || a != b && e.rnd.Float64() < e.bad {
 		f.Drop = true
 	}
@@ -135,12 +153,47 @@ func (e *earth) setLoss(share float64) {
 	base := func(from, to netip.Addr) time.Duration {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		return e.oneWay(e.places[from], e.places[to])
+		return e.segmentDelay(e.places[from], e.places[to])
 	}
 	if share > 0 {
 		base = muxtest.Lossy(e.seed, share, base)
 	}
 	e.tcp.SetDelay(base)
+}
+
+// setWeather sets the weather on the link from a to b. One of them may be anywhere.
+func (e *earth) setWeather(a, b place, w weather) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if w == (weather{}) {
+		delete(e.weather, [2]int{a.number, b.number})
+	} else {
+		e.weather[[2]int{a.number, b.number}] = w
+	}
+}
+
+// weatherOf returns the worst weather that applies from a to b. The caller holds mu.
+func (e *earth) weatherOf(a, b place) (worst weather) {
+	if len(e.weather) == 0 || a == b {
+		return worst
+	}
+	for _, link := range [...][2]int{{a.number, b.number}, {a.number, anywhere.number}, {anywhere.number, b.number}} {
+		w := e.weather[link]
+		worst = weather{max(worst.loss, w.loss), max(worst.queue, w.queue)}
+	}
+	return worst
+}
+
+// segmentDelay returns how long a write to a TCP connection takes from a to b. Each loss doubles the wait for the retransmission.
+// The caller holds mu.
+func (e *earth) segmentDelay(a, b place) time.Duration {
+	const leastTimeout = 200 * time.Millisecond
+	w := e.weatherOf(a, b)
+	delay := e.oneWay(a, b) + w.queue
+	for timeout := leastTimeout + 2*delay; w.loss > 0 && e.rnd.Float64() < w.loss && delay < mux.UserTimeout; timeout *= 2 {
+		delay += timeout
+	}
+	return delay
 }
 
 // part stops datagrams from a to b, or lets them through again.

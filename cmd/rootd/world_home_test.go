@@ -65,7 +65,7 @@ func (w *world) addHomeIn(city, number int, family string, nat sim.NATKind, v6 b
 	}
 	var addresses []netip.Addr
 	for i := range byte(8) {
-		addresses = append(addresses, netip.AddrFrom4([4]byte{10, 200, byte(number), i + 1}))
+		addresses = append(addresses, netip.AddrFrom4([4]byte{w.firstOctet, 200, byte(number), i + 1}))
 	}
 	h.nat.External = [2]netip.Addr{addresses[0], netip.AddrFrom16([16]byte{0: 0xfd, 1: 200, 14: byte(number), 15: 1})}
 	h.place = w.place(city, false, append(addresses, h.nat.External[1])...)
@@ -252,8 +252,17 @@ func (h *home) root() (a vl1.Address) {
 }
 
 // member returns the member that the client uses, or nil.
-func (h *home) member() *host {
+func (h *home) member() *host { return h.memberOf(h.w) }
+
+// memberOf is the same for any cluster.
+func (h *home) memberOf(w *world) *host {
 	var at netip.AddrPort
-	h.do(func() { at, _ = h.c.Route(h.w.root().Address, h.env.Now) })
-	return h.w.owner(at)
+	h.do(func() { at, _ = h.c.Route(w.root().Address, h.env.Now) })
+	return w.owner(at)
+}
+
+// timesReset returns how often the client has tested all its paths, because a root has reported another address.
+func (h *home) timesReset() (n uint64) {
+	h.do(func() { n = h.c.Stats(h.env.Now).Resets })
+	return n
 }

@@ -287,7 +287,11 @@ func (l *incarnation) platform() *cluster.Platform {
 			if dead {
 				return nil, syscall.ENETDOWN
 			}
-			return h.w.tcp.Host(h.v4).Dial(ctx, address)
+			c, err := h.w.tcp.Host(h.v4).Dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			return &countedConn{Conn: c, earth: h.w.earth}, nil
 		},
 		ListenAdmin: func(string) (net.Listener, error) { return h.w.tcp.Host(h.v4).Listen(adminPort) },
 		Usage:       func() cluster.Usage { return cluster.Usage{} }, // real CPU time is meaningless in virtual time

@@ -19,7 +19,13 @@ type couple struct {
 
 // addCouples starts n couples, and waits until they have found their paths. They differ in their NATs, and in which home pings.
 // With v6, the movers have IPv6, too.
-func (w *world) addCouples(n int, v6 bool) (all []couple) {
+func (w *world) addCouples(n int, v6 bool) []couple {
+	w.Helper()
+	return w.addCouplesIn(func(int) int { return 0 }, n, v6)
+}
+
+// addCouplesIn is addCouples with a city for each home.
+func (w *world) addCouplesIn(cityOf func(home int) int, n int, v6 bool) (all []couple) {
 	w.Helper()
 	w.until("the planet lists all members", 10*time.Minute, func() bool {
 		return len(w.leader().cluster.View().State().Planet.World.Roots[0].Endpoints) == len(w.hosts)*len(w.hosts[0].endpoints())
@@ -41,7 +47,11 @@ func (w *world) addCouples(n int, v6 bool) (all []couple) {
 	}
 	for i := range n {
 		nat := nats[i%len(nats)]
-		c := couple{mover: w.addHome(2*i, "1.14", nat.mover, v6), partner: w.addHome(2*i+1, "1.14", nat.partner, false), direct: nat.direct}
+		c := couple{
+			mover:   w.addHomeIn(cityOf(2*i), 2*i, "1.14", nat.mover, v6),
+			partner: w.addHomeIn(cityOf(2*i+1), 2*i+1, "1.14", nat.partner, false),
+			direct:  nat.direct,
+		}
 		c.name = fmt.Sprintf("couple %d (%v and %v)", i, nat.mover, nat.partner)
 		if c.pinger = c.mover; i%2 == 0 {
 			c.mover.ping(c.partner)
