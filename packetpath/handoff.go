@@ -12,10 +12,10 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A handoff moves a peer from this member to another one; docs/internals/steering.md has the steps. The workers do little for it: they find peers that
-// should move ([worker.consider]), do not answer peers that are moving ([session.away]), and recognize peers that arrive ([worker.place]).
-// The handoff manager does the rest in one goroutine. It proposes the intent, redirects the peer when the view shows that the log accepted
-// the intent, waits for the target, and takes the peer back if the target does not see it.
+// A handoff moves a peer from this member to another one; docs/internals/steering.md has the steps. The workers do little for it: they find
+// peers that should move ([worker.consider]), do not answer peers that are moving ([session.away]), and recognize peers that arrive
+// ([worker.place]). The handoff manager does the rest in one goroutine. It proposes the intent, redirects the peer when the view shows that
+// the log accepted the intent, waits for the target, and takes the peer back if the target does not see it.
 //
 // The log holds what must survive this member. A peer has at most one intent. It expires after 30 s, or ends with the change that attaches
 // the peer to the target. The state of the manager may be lost at any time.

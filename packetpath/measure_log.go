@@ -10,7 +10,8 @@ import (
 )
 
 // Each member writes its own results to the log, by network area. There they choose the member that takes a peer after a failure, and
-// stand in for a measurement after a handoff, or while the budget is spent. A row that gets lost is not repeated: it costs one more measurement at most.
+// stand in for a measurement after a handoff, or while the budget is spent. A row that gets lost is not repeated: it costs one more
+// measurement at most.
 const (
 	rowQueue  = 4096  // rows that wait for the maintenance loop
 	rowsEvery = 1_000 // ms between two proposals to the log

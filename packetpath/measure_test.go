@@ -99,7 +99,7 @@ func TestNewPeerIsMeasured(t *testing.T) {
 			t.Errorf("the log has %v ms", got)
 		}
 		if c.answers != 0 || c.direct != 0 || c.echoes != 3 || c.rendezvous != 3 {
-			t.Errorf("%d RENDEZVOUS; from member 2 came %d answers, %d direct packets, %d ECHOs", c.rendezvous, c.answers, c.direct, c.echoes)
+			t.Errorf("%d RENDEZVOUS; member 2 sent %d answers, %d direct packets, %d ECHOs", c.rendezvous, c.answers, c.direct, c.echoes)
 		}
 		if p, ok := l.nodes[1].root.Peer(c.id.Address); ok {
 			t.Errorf("member 2 has kept a session: %+v", p)

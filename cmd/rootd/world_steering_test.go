@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -266,7 +265,8 @@ func TestProbesOfOneMemberFail(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		x := g.explain(g.hostIn(amsterdam), device.c.Address().String())
 		isUnknown := func(c admin.Cost) bool { return c.Member == blocked.name && c.Unknown && c.Cost == 0 }
-		if !x.Own || x.Reason != "waiting for measurements" || strings.Join(x.Awaited, ",") != blocked.name || !slices.ContainsFunc(x.Costs, isUnknown) {
+		waits := x.Reason == "waiting for measurements" && slices.Equal(x.Awaited, []string{blocked.name})
+		if !x.Own || !waits || !slices.ContainsFunc(x.Costs, isUnknown) {
 			t.Errorf("while a member is blocked, explain says %+v", x)
 		}
 		g.setFirewall(nil)

@@ -5,7 +5,7 @@ import "github.com/rootd/rootd/geo"
 const (
 	// leastSamples is the least number of samples for a usable measurement.
 	leastSamples = 2
-	// longestAccess is the most that a last mile adds, in µs. More than that is a detour or a wrong position, and not common to all members.
+	// longestAccess is the most that a last mile adds, in µs. The rest is a detour or a wrong position of one member.
 	longestAccess = 80_000
 	// unplacedCost is the assumed round trip in µs to a member without position or measurement, which makes it the last choice.
 	unplacedCost = 300_000

@@ -65,8 +65,8 @@ const (
 // String returns the exclusion for display.
 func (e Exclusion) String() string {
 	return [...]string{
-		"", "down", "draining", "full", "silent or not reached", "not published in this family", "not in the peer's planet", "handoff failed",
-		"nothing known", "not measured",
+		"", "down", "draining", "full", "silent or not reached", "not published in this family", "not in the peer's planet",
+		"handoff failed", "nothing known", "not measured",
 	}[e]
 }
 

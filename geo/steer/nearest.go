@@ -7,7 +7,8 @@ import "github.com/rootd/rootd/geo"
 func (t *Table) nearest(p *Peer) (Decision, bool) {
 	l := t.listFor(p)
 	square := squareOf(&p.Unit)
-	if !l.plain || p.Planet < l.planet || p.Target != 0 || p.Fails != 0 || p.Probed || square == 0 || square > longest || t.hasMeasurements(p) {
+	byDistance := !p.Probed && square != 0 && square <= longest && !t.hasMeasurements(p)
+	if !byDistance || !l.plain || p.Planet < l.planet || p.Target != 0 || p.Fails != 0 {
 		return Decision{}, false
 	}
 	best, chord := l.nearestTo(&p.Unit)

@@ -39,7 +39,9 @@ func TestMovesOfMeasuredPeers(t *testing.T) {
 		awaited []uint16
 	}{
 		{"a position moves nobody", nil, nothing, 0, steer.StayUnmeasured, []uint16{1, 2, 3}},
-		{"nor does the wider area", nil, func(p *steer.Peer, _ []steer.Member) { p.Wide = measuredPeer(9, 80, 200).RTT }, 0, steer.StayUnmeasured, []uint16{1, 2, 3}},
+		{"nor does the wider area", nil, func(p *steer.Peer, _ []steer.Member) {
+			p.Wide = measuredPeer(9, 80, 200).RTT
+		}, 0, steer.StayUnmeasured, []uint16{1, 2, 3}},
 		{"a drain cannot wait", nil, func(_ *steer.Peer, ms []steer.Member) { ms[2].Draining = true }, 1, steer.MoveDrain, nil},
 		{"it places itself", nil, func(p *steer.Peer, _ []steer.Member) { p.Family = steer.FamilyF4 }, 0, steer.StaySelfPlacing, nil},
 		{"its member is not the best just because it has measured", []uint32{0, 0, 272}, nothing, 0, steer.StayUnmeasured, []uint16{1, 2}},
@@ -48,7 +50,9 @@ func TestMovesOfMeasuredPeers(t *testing.T) {
 		{"a wrong position is outvoted", []uint32{170, 240, 20}, nothing, 0, steer.StayBest, nil},
 		{"a first move for 3 ms", []uint32{20, 90, 23}, nothing, 1, steer.MoveCost, nil},
 		{"but not for 1", []uint32{20, 90, 21}, nothing, 0, steer.StayMargin, nil},
-		{"no noise hides a gain of half", []uint32{20, 90, 200}, func(p *steer.Peer, _ []steer.Member) { p.RTT[0].Dev = 90_000 }, 1, steer.MoveCost, nil},
+		{"no noise hides a gain of half", []uint32{20, 90, 200}, func(p *steer.Peer, _ []steer.Member) {
+			p.RTT[0].Dev = 90_000
+		}, 1, steer.MoveCost, nil},
 		{"a small gain waits for the dwell time", []uint32{20, 90, 40}, justMoved, 0, steer.StayDwell, nil},
 		{"a clear gain does not", []uint32{20, 90, 50}, justMoved, 1, steer.MoveCost, nil},
 		{"but it does after a failed handoff", []uint32{20, 90, 200}, func(p *steer.Peer, _ []steer.Member) {
@@ -66,7 +70,8 @@ func TestMovesOfMeasuredPeers(t *testing.T) {
 		p, members := measuredPeer(c.ms...), cluster()
 		c.change(&p, members)
 		table := steer.Compile(steer.DefaultParams(), members)
-		if d, awaited := table.Decide(&p), table.Explain(&p).Awaited; d.Target != c.target || d.Reason != c.reason || !slices.Equal(awaited, c.awaited) {
+		d, awaited := table.Decide(&p), table.Explain(&p).Awaited
+		if d.Target != c.target || d.Reason != c.reason || !slices.Equal(awaited, c.awaited) {
 			t.Errorf("%s: to %d, %q, waits for %v; want %d, %q, %v", c.name, d.Target, d.Reason, awaited, c.target, c.reason, c.awaited)
 		}
 	}
