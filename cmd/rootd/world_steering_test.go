@@ -154,6 +154,10 @@ func TestNearestMember(t *testing.T) {
 				if arrival.moves > uint64(2**globeDevices) || arrival.failedMoves > 0 {
 					t.Error("devices have moved more than once, or moves have failed")
 				}
+				x := g.explain(g.hosts[0], g.clients[0].c.Address().String())
+				if located := x.Position != "" && x.Costs[0].Km >= 0; located != (g.configure != nil) {
+					t.Errorf("positions are known: %v", located)
+				}
 				g.stayCalm(*globeCalm)
 			})
 		})
