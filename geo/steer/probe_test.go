@@ -80,7 +80,7 @@ func TestMovesOfMeasuredPeers(t *testing.T) {
 func TestRivals(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		ms     time.Duration
+		ms     int
 		change func(*steer.Peer, []steer.Member)
 		want   []uint16
 	}{
@@ -93,7 +93,8 @@ func TestRivals(t *testing.T) {
 	} {
 		p, members := paris(), cluster()
 		c.change(&p, members)
-		if got := steer.Compile(steer.DefaultParams(), members).Rivals(nil, &p, c.ms*time.Millisecond); !slices.Equal(got, c.want) {
+		got := steer.Compile(steer.DefaultParams(), members).Rivals(nil, &p, time.Duration(c.ms)*time.Millisecond)
+		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
