@@ -9,8 +9,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// The members watch the other roots of the planet from their client ports, at each of their addresses. They ask two things: whether the root
-// answers there, and whether it relays.
+// The members watch the other roots of the planet from their client ports, at each of their addresses. They ask two things: whether
+// the root answers there, and whether it relays.
 //
 //	member                              other root
 //	  ├── ECHO: flags, token ──────────────►│ any root answers it

@@ -153,7 +153,8 @@ func TestIdleGlobe(t *testing.T) {
 	inGlobe(t, 1, func(g *globe) {
 		g.connect()
 		operator := g.leader().host.adminClient()
-		_, err := operator.CreateNetwork(g.Context(), &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "office"}})
+		office := &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "office"}}
+		_, err := operator.CreateNetwork(g.Context(), office)
 		operator.Close()
 		g.must(err)
 		g.addDevices(24, time.Second)

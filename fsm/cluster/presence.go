@@ -273,7 +273,8 @@ type other struct {
 	older     bool // it runs the previous release, which lacks this call
 }
 
-// report calls the other members that are due, and acts on their answers. began is the start of this run. led is when a leader was last known.
+// report calls the other members that are due, and acts on their answers. began is the start of this run. led is when a leader was
+// last known.
 func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	stats, running := p.runningStats()
 	if !running {

@@ -82,7 +82,9 @@ func (t *transport) datagrams() Datagrams {
 var errNoAnswer = errors.New("no answer")
 
 // heartbeat sends a heartbeat, and returns the first answer.
-func (t *transport) heartbeat(id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *transport) heartbeat(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
 	began, contact, datagrams, running := time.Now(), t.contactWith(id), t.datagrams(), t.replica.run.Load()
 	way := contact.heartbeatWay(began)
 	if datagrams == nil || running == nil || way == onConnection {

@@ -23,8 +23,8 @@ func (e *evidence) probesFail() bool { return e.Failed > 0 && e.Reached == 0 }
 // deserted reports whether all clients have fallen silent at once. Those behind one address may only have lost their line.
 func (e *evidence) deserted() bool { return e.Answered == 0 && e.SilentAddresses >= 2 }
 
-// mayBeLoss reports whether silent clients would decide the verdict, although two members do not confirm that the endpoint is closed. others
-// is the number of members that were asked.
+// mayBeLoss reports whether silent clients would decide the verdict, although two members do not confirm that the endpoint is closed.
+// others is the number of members that were asked.
 func (e *evidence) mayBeLoss(others int) bool {
 	isConfirmed := e.Reached == 0 && e.Failed >= min(2, others)
 	return !isConfirmed && (e.deserted() || e.probesFail() && len(e.Silent) > e.Answered)
