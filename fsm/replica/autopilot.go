@@ -40,8 +40,10 @@ type pilot struct {
 	opts       MembershipOptions
 	membership *Membership
 	placer     placer
-	auto       atomic.Pointer[autopilot.Autopilot] // nil: this member does not lead
-	node       *raft.Raft                          // the node that autopilot controls; belongs to the goroutine of Membership.Run
+
+	unhealthySince atomic.Pointer[map[raft.ServerID]time.Time] // immutable; nil before autopilot's first look
+	auto           atomic.Pointer[autopilot.Autopilot]         // nil: this member does not lead
+	node           *raft.Raft                                  // the node that autopilot controls; belongs to the goroutine of Membership.Run
 }
 
 var (
@@ -112,7 +114,21 @@ func (p *pilot) AutopilotConfig() *autopilot.Config {
 	return &autopilot.Config{LastContactThreshold: contact, MaxTrailingLogs: maxTrailing, ServerStabilizationTime: stableAfter}
 }
 
-func (*pilot) NotifyState(*autopilot.State) {}
+// NotifyState notes since when each server is unhealthy. Autopilot's own StableSince stays at the time when it first saw the server, so
+// one late answer would cost a voter its vote.
+func (p *pilot) NotifyState(s *autopilot.State) {
+	before, since := p.unhealthySince.Load(), map[raft.ServerID]time.Time{}
+	for id, server := range s.Servers {
+		if server.Health.Healthy {
+			continue
+		}
+		since[id] = time.Now()
+		if before != nil {
+			since[id] = cmp.Or((*before)[id], since[id])
+		}
+	}
+	p.unhealthySince.Store(&since)
+}
 
 // RemoveFailedServer implements [autopilot.ApplicationIntegration]: only the log removes members.
 func (*pilot) RemoveFailedServer(*autopilot.Server) {}
@@ -246,7 +262,11 @@ func (p *pilot) replaceable(voters []*autopilot.ServerState, n int, now time.Tim
 }
 
 func (p *pilot) lost(x *autopilot.ServerState, now time.Time) bool {
-	return !x.Health.Healthy && now.Sub(x.Health.StableSince) >= lostAfter
+	since := x.Health.StableSince
+	if noted := p.unhealthySince.Load(); noted != nil && (*noted)[x.Server.ID].After(since) {
+		since = (*noted)[x.Server.ID]
+	}
+	return !x.Health.Healthy && now.Sub(since) >= lostAfter
 }
 
 func (p *pilot) unwanted(x *autopilot.ServerState) bool {

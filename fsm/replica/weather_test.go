@@ -2,7 +2,11 @@ package replica
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
+	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/rootd/rootd/fsm/table"
 )
@@ -49,6 +53,31 @@ func TestAQueueIsNotADistance(t *testing.T) {
 			t.Errorf("step %d: %v, want %v", i, got, c.want)
 		}
 	}
+}
+
+func TestAVoterIsLostOnlyAfterTwoUnhealthyMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pilot
+		voter := &autopilot.ServerState{Server: autopilot.Server{ID: "2"}, Health: autopilot.ServerHealth{StableSince: time.Now()}}
+		for i, step := range []struct {
+			pass          time.Duration
+			healthy, lost bool
+		}{
+			{0, true, false},
+			{time.Hour, false, false},
+			{time.Minute, true, false},
+			{time.Second, false, false},
+			{lostAfter - time.Second, false, false},
+			{time.Second, false, true},
+		} {
+			time.Sleep(step.pass)
+			voter.Health.Healthy = step.healthy
+			p.NotifyState(&autopilot.State{Servers: map[raft.ServerID]*autopilot.ServerState{"2": voter}})
+			if got := p.lost(voter, time.Now()); got != step.lost {
+				t.Errorf("step %d: lost is %v, want %v", i, got, step.lost)
+			}
+		}
+	})
 }
 
 func TestWhoMayStayUpWithoutReports(t *testing.T) {
