@@ -77,7 +77,7 @@ func (c *CentralNetwork) Successor(id vl2.NetworkID) (*Successor, error) {
 	record := controllerRecord(top, config)
 	rules := c.readRules(top, config)
 	description := top.text("description")
-	top.skip("id", "totalMemberCount")
+	top.skip("id", "totalMemberCount", "stats")
 	config.skip("id", "nwid")
 	isSSO := config.object("ssoConfig").flag("enabled")
 	if err := cmp.Or(top.err(), rules.err); err != nil {
@@ -97,13 +97,21 @@ func (c *CentralNetwork) Successor(id vl2.NetworkID) (*Successor, error) {
 		return nil, centralError{fmt.Errorf("network %s: %w", c.ID, err)}
 	}
 	c.renumber(n)
-	if total, ok := loose.ExactUint(c.record["totalMemberCount"], 1<<32); ok && total > uint64(len(n.Devices)) {
+	if total, ok := c.memberCount(); ok && total > uint64(len(n.Devices)) {
 		warn(n, "Central counts %d members, and only %d were read", total, len(n.Devices))
 	}
 	if unused := top.unused(); len(unused) > 0 {
 		warn(n, "fields that are not taken over: %s", strings.Join(unused, ", "))
 	}
 	return s, nil
+}
+
+// memberCount returns how many members Central counts in the network, if the record of either API has that.
+func (c *CentralNetwork) memberCount() (total uint64, ok bool) {
+	if stats, isNew := c.record["stats"].(object); isNew {
+		return loose.ExactUint(stats["totalDevices"], 1<<32)
+	}
+	return loose.ExactUint(c.record["totalMemberCount"], 1<<32)
 }
 
 // controllerRecord returns the settings of a network as ZeroTier's controller stores them.

@@ -180,7 +180,8 @@ func (f *CentralFiles) Networks() (all []*CentralNetwork, err error) {
 		if n.flowRule == nil {
 			n.flowRule = f.flowRules[0]
 		}
-		n.HasMembers = isListed || hasUnplaced && len(f.networks) == 1 || fmt.Sprint(n.record["totalMemberCount"]) == "0"
+		total, isCounted := n.memberCount()
+		n.HasMembers = isListed || hasUnplaced && len(f.networks) == 1 || isCounted && total == 0
 		all = append(all, n)
 	}
 	return all, nil

@@ -110,7 +110,8 @@ func readMember(n *admin.Adopted, a vl1.Address, record object) (*centralMember,
 	if top.has("config") {
 		config = top.object("config")
 	}
-	m := &centralMember{lastSeen: timeOf(record["lastSeen"]), signsOn: !loose.Bool(config.left["ssoExempt"], false)}
+	lastSeen := max(timeOf(record["lastSeen"]), timeOf(record["lastSeenTime"])) // the legacy and the new name
+	m := &centralMember{lastSeen: lastSeen, signsOn: !loose.Bool(config.left["ssoExempt"], false)}
 	authorized, accessErr := m.readAccess(top, config)
 	tags, tagsErr := tagPairs(config.list("tags"))
 	capabilities := config.list("capabilities")

@@ -127,6 +127,26 @@ func TestCentralNamesWhatItLeavesOut(t *testing.T) {
 	}
 }
 
+func TestNamesOfTheNewCentral(t *testing.T) {
+	network := centraltest.NewNetwork()
+	network["stats"] = object{"totalDevices": 3}
+	const members = `[
+		{"deviceId": "0012345678", "status": "authorized", "ipv4Assignments": ["10.147.0.7"], "lastSeenTime": "2026-01-01T00:00:00Z"},
+		{"deviceId": "0012345679", "status": "authorized", "ipv4Assignments": ["10.147.0.7"], "lastSeenTime": "2026-02-01T00:00:00Z"}]`
+	s, err := successorOf(jsonOf(network)+jsonOf(centraltest.FlowRule()), members)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := "Central counts 3 members, and only 2"; !strings.Contains(strings.Join(s.Warnings, "\n"), want) {
+		t.Errorf("%q is not in %q", want, s.Warnings)
+	}
+	for _, d := range s.Devices {
+		if keepsAddress := strings.Contains(jsonOf(d), "10.147.0.7"); keepsAddress != (d.Address == 0x0012345679) {
+			t.Errorf("the device that was seen last must keep the address, but there is %s", jsonOf(d))
+		}
+	}
+}
+
 func TestCentralWithoutRulesPassesNothing(t *testing.T) {
 	for want, flowRule := range map[string]string{
 		"not among the data": "[]",
