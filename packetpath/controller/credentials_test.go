@@ -40,11 +40,12 @@ func TestCredentialsOfRoot(t *testing.T) {
 func TestAndroids(t *testing.T) {
 	c := lone(t, new(time.Duration))
 	id := vl2.MakeNetworkID(1, 1)
-	for i, system := range []string{"", "linux/x86_64", "android/arm64"} {
-		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: id, System: system}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
+	for i, request := range []vl2.Request{{}, {System: "linux/x86_64"}, {System: "android/arm64"}, {Major: 1, Minor: 12, Patch: 2}} {
+		request.Network = id
+		q := &packetpath.NetworkRequest{Request: request, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, time.Now().UnixMilli()).in.Store(true)
 	}
-	if got := c.Androids(id); !slices.Equal(got, []vl1.Address{3}) {
+	if got := slices.Sorted(slices.Values(c.Androids(id))); !slices.Equal(got, []vl1.Address{3, 4}) {
 		t.Errorf("devices %v", got)
 	}
 }

@@ -16,13 +16,14 @@ import (
 
 // device is the local state of a device that has asked this member for a network.
 type device struct {
-	asked   atomic.Int64 // ms, in steady time: its last request, or answer to a call
-	issued  atomic.Int64 // time of its last certificates, ms
-	version atomic.Uint64
-	plain   atomic.Bool // it has no rules engine
-	in      atomic.Bool // it was authorized when it asked
-	android atomic.Bool
-	removal atomic.Uint32 // a [gateway.Removal]
+	asked     atomic.Int64 // ms, in steady time: its last request, or answer to a call
+	issued    atomic.Int64 // time of its last certificates, ms
+	version   atomic.Uint64
+	plain     atomic.Bool // it has no rules engine
+	in        atomic.Bool // it was authorized when it asked
+	android   atomic.Bool
+	anySystem atomic.Bool   // its client is too old to name its system
+	removal   atomic.Uint32 // a [gateway.Removal]
 
 	hopSupport atomic.Uint32 // a [hopSupport]
 
@@ -142,12 +143,14 @@ func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d.version.Store(uint64(q.Major)<<32 | uint64(q.Minor)<<16 | uint64(q.Patch))
 	d.plain.Store(!q.RulesEngine)
 	d.android.Store(strings.HasPrefix(q.System, "android/"))
+	d.anySystem.Store(q.System == "" && q.Major == 1 && (q.Minor < 14 || q.Minor == 14 && q.Patch == 0))
 	d.removal.Store(uint32(gateway.RemovalOn(q.System)))
 	d.hopSupport.Store(uint32(hopSupportOf(q.System)))
 	return d
 }
 
-// Androids returns the authorized devices of a network that run Android and ask this member.
+// Androids returns the authorized devices of a network that ask this member, and run Android or are too old to say. ZerotierFix is such a
+// client.
 func (c *Controller) Androids(id vl2.NetworkID) (list []vl1.Address) {
 	n := c.devices.of(id)
 	if n == nil {
@@ -156,7 +159,7 @@ func (c *Controller) Androids(id vl2.NetworkID) (list []vl1.Address) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	for a, d := range n.m {
-		if d.android.Load() && d.in.Load() && c.steady()-d.asked.Load() < onlineFor {
+		if (d.android.Load() || d.anySystem.Load()) && d.in.Load() && c.steady()-d.asked.Load() < onlineFor {
 			list = append(list, a)
 		}
 	}

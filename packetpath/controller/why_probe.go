@@ -291,7 +291,7 @@ func (c *Controller) sendFrames(ctx context.Context, p *probe, n *network.Networ
 	if credentials == nil {
 		return
 	}
-	for _, f := range frames {
+	for _, f := range p.flow.WithRepair(p.id.Address, frames) {
 		c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Wrap(p.id.Address, credentials.Membership, f))
 	}
 }

@@ -131,3 +131,16 @@ func TestExtendChangesNothingElse(t *testing.T) {
 		t.Error("more rules than a client holds")
 	}
 }
+
+// An app for Android notes the MAC of the last frame from an address.
+func TestLastFrameHasTheMACOfThePeer(t *testing.T) {
+	for _, f := range testFlows() {
+		for _, device := range []vl1.Address{f.Sender, f.Receiver} {
+			frames := f.WithRepair(device, f.Frames(device, 0, false))
+			last, peerMAC := frames[len(frames)-1], f.Network.MAC(f.Peer(device))
+			if f.Source.Is4() && (last.EtherType != etherARP || !slices.Equal(last.Content[8:14], peerMAC)) {
+				t.Errorf("%v to %v: the last frame for %v is %x", f.Traffic, f.Dest, device, last)
+			}
+		}
+	}
+}

@@ -3,6 +3,7 @@ package why
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/checksum"
@@ -63,10 +64,7 @@ func (f *Flow) Knock() []byte {
 
 // Frames returns the next test packets for a device. With linkOnly, there are no IP packets among them.
 func (f *Flow) Frames(device vl1.Address, seen Seen, linkOnly bool) []Frame {
-	own, other := f.Source, f.Hop
-	if device != f.Sender {
-		own, other = other, own
-	}
+	own, other := f.addressesAt(device)
 	all := []Frame{neighbourRequest(own, other, f.Network.MAC(f.Peer(device)))}
 	if !seen.Has(HasAddress) { // the rules of the network cannot drop this answer
 		all = append(all, neighbourRequest(own, f.rootAddress(), f.Network.MAC(f.Root)))
@@ -83,6 +81,24 @@ func (f *Flow) Frames(device vl1.Address, seen Seen, linkOnly bool) []Frame {
 		return all
 	}
 	return append(all, f.request())
+}
+
+// addressesAt returns the address of a device in the flow, and that of its peer.
+func (f *Flow) addressesAt(device vl1.Address) (own, other netip.Addr) {
+	if device == f.Sender {
+		return f.Source, f.Hop
+	}
+	return f.Hop, f.Source
+}
+
+// WithRepair adds an ARP request with the true MAC of the peer after IPv4 test packets. These have the root's MAC, which the apps for
+// Android note for their source address. Apps before 1.14.1 do not name their system, so they cannot be spared the packets.
+func (f *Flow) WithRepair(device vl1.Address, frames []Frame) []Frame {
+	if !slices.ContainsFunc(frames, func(frame Frame) bool { return frame.EtherType == etherIPv4 }) {
+		return frames
+	}
+	own, other := f.addressesAt(device)
+	return append(frames, neighbourRequest(own, other, f.Network.MAC(f.Peer(device))))
 }
 
 // rootAddress is an address for the root that no host has.
