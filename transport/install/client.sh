@@ -136,7 +136,8 @@ root_answers() {
 }
 
 explain_silence() {
-  [ ! -S /var/lib/rootd/admin.sock ] || fail 'The root does not answer. rootd runs on this machine: if it has the port of ZeroTier, set another "primaryPort" in local.conf.'
+  [ ! -S /var/lib/rootd/admin.sock ] || grep -qs primaryPort "$home/local.conf" ||
+    fail 'The root does not answer. rootd runs on this machine: if it has the port of ZeroTier, set another "primaryPort" in local.conf.'
   echo "The root does not answer yet. Does a firewall block UDP to @ENDPOINTS@? To see it: $shown_cli peers" >&2
   [ -z "$relay" ] || fail "If UDP stays blocked, use TCP: put this into $home/local.conf, and restart ZeroTier:
 

@@ -53,6 +53,18 @@ func TestZeroTierAsFirstProcess(t *testing.T) {
 	d.has(oldPlanet, invitedTo) // the usual home is that of another user's process
 }
 
+// pathWith returns a directory that has only sh, and a program under a name.
+func pathWith(t *testing.T, name, program string) string {
+	t.Helper()
+	bin := t.TempDir()
+	for name, program := range map[string]string{"sh": "sh", name: program} {
+		if err := os.Symlink(testenv.Program(t, program), filepath.Join(bin, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return bin
+}
+
 // TestLineWithWget: the secret of the link reaches only a server that is verified.
 func TestLineWithWget(t *testing.T) {
 	var requests atomic.Int32
@@ -74,14 +86,8 @@ func TestLineWithWget(t *testing.T) {
 		"BusyBox, an unknown CA": {"busybox", "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bin := t.TempDir()
-			for name, program := range map[string]string{"sh": "sh", "wget": c.program} {
-				if err := os.Symlink(testenv.Program(t, program), filepath.Join(bin, name)); err != nil {
-					t.Fatal(err)
-				}
-			}
 			line := exec.CommandContext(t.Context(), "sh", "-c", install.Link{URL: server.URL + "/i/code", Pin: c.pin}.ShellLine())
-			line.Env = []string{"PATH=" + bin}
+			line.Env = []string{"PATH=" + pathWith(t, "wget", c.program)}
 			output, err := line.CombinedOutput()
 			if (err == nil) != c.works || (requests.Swap(0) == 1) != c.works || strings.HasSuffix(string(output), "script\n") != c.works {
 				t.Errorf("%v\n%s", err, output)

@@ -13,13 +13,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/install"
 )
 
 // The server listens in only one family, as it seems to a device that lacks the other.
 func TestLineUsesTheFamilyThatWorks(t *testing.T) {
-	testenv.Program(t, "curl")
 	for _, listen := range []string{"127.0.0.1:0", "[::1]:0"} {
 		t.Run(listen, func(t *testing.T) {
 			l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", listen)
@@ -35,10 +33,12 @@ func TestLineUsesTheFamilyThatWorks(t *testing.T) {
 				URL: fmt.Sprintf("https://127.0.0.1:%d/i/code", netip.MustParseAddrPort(l.Addr().String()).Port()),
 				Pin: "sha256//" + base64.StdEncoding.EncodeToString(pin[:]), IPv6: netip.IPv6Loopback(),
 			}
-			c := exec.CommandContext(t.Context(), "sh", "-c", link.ShellLine())
-			c.Env = []string{"PATH=/usr/bin:/bin"} // without a proxy
-			if output, err := c.CombinedOutput(); err != nil || string(output) != "/i/code/sh\n" {
-				t.Errorf("%s: %v\n%s", link.ShellLine(), err, output)
+			for _, program := range []string{"curl", "wget"} {
+				c := exec.CommandContext(t.Context(), "sh", "-c", link.ShellLine())
+				c.Env = []string{"PATH=" + pathWith(t, program, program)} // without a proxy
+				if output, err := c.Output(); err != nil || string(output) != "/i/code/sh\n" {
+					t.Errorf("with %s: %s: %v\n%s", program, link.ShellLine(), err, output)
+				}
 			}
 		})
 	}

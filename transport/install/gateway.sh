@@ -6,6 +6,7 @@ gateway_probers='@PROBERS@'
 gateway_file=/etc/zerotier-gateway/$network
 gateway_unit=/etc/systemd/system/zerotier-gateway-$network.service
 gateway_local=/etc/local.d/zerotier-gateway-$network.start
+[ ! -f /etc/config/zerotier ] || gateway_local=/etc/rc.d/S99zerotier-gateway-$network # OpenWrt
 
 # merged SETTING WORDS [REPLACED] prints the words, and those that an earlier line has given the setting, except for the replaced ones.
 merged() {

@@ -44,6 +44,12 @@ func Shell(w Planet) string { return fillShell(shell, w) }
 
 func fillShell(script string, w Planet) string {
 	raw := w.AppendBinary(nil)
+	client := strings.Replace(sharedShell, "@PROCESS@", processShell, 1)
+	return fill(strings.Replace(script, "@CLIENT@", client, 1), w, printfCommands(raw), len(raw))
+}
+
+// printfCommands returns shell commands that print binary data.
+func printfCommands(raw []byte) string {
 	var b strings.Builder
 	for line := range slices.Chunk(raw, 18) {
 		b.WriteString("  printf '")
@@ -56,8 +62,7 @@ func fillShell(script string, w Planet) string {
 		}
 		b.WriteString("'\n")
 	}
-	client := strings.Replace(sharedShell, "@PROCESS@", processShell, 1)
-	return fill(strings.Replace(script, "@CLIENT@", client, 1), w, strings.TrimSuffix(b.String(), "\n"), len(raw))
+	return strings.TrimSuffix(b.String(), "\n")
 }
 
 // PowerShell returns the script for Windows.

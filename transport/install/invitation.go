@@ -3,6 +3,7 @@ package install
 import (
 	"cmp"
 	_ "embed"
+	"encoding/base64"
 	"fmt"
 	"net/netip"
 	"net/url"
@@ -31,6 +32,10 @@ var (
 	joinShell string
 	//go:embed join.ps1
 	joinPowerShell string
+	//go:embed boot.sh
+	bootShell string
+	//go:embed server.sh
+	serverShell string
 )
 
 // Link is the address of an invitation at one server.
@@ -101,12 +106,21 @@ func (l Link) download(form string) string {
 // ShellLine returns the line for Linux and macOS. Unlike a pipe, it fails if the download does, and never runs a part of the script.
 // It uses wget only where curl is missing: otherwise a whole script could follow a part of one.
 func (l Link) ShellLine() string {
-	target := l.URL + "/sh"
+	wget := `sh -c '! command -v curl >/dev/null && ` + l.downloadByWget() + `'`
+	return `sh -c "$(curl ` + l.download("sh") + ` || ` + wget + ` || echo exit 1)"`
+}
+
+// downloadByWget returns a command that prints the shell script. wget cannot give a URL two addresses, so it tries one after the other,
+// and prints only a whole download.
+func (l Link) downloadByWget() string {
+	wget, target := "wget -qO- -t1 "+l.wgetOptions(), l.URL+"/sh"
+	if other := l.IPv6URL(); other != "" {
+		return `for u in ` + target + ` "` + other + `/sh"; do s=$(` + wget + `"$u") && printf %s "$s" && exit; done`
+	}
 	if strings.Contains(target, "[") {
 		target = `"` + target + `"`
 	}
-	wget := `sh -c '! command -v curl >/dev/null && wget -qO- -t1 ` + l.wgetOptions() + target + `'`
-	return `sh -c "$(curl ` + l.download("sh") + ` || ` + wget + ` || echo exit 1)"`
+	return wget + target
 }
 
 // PowerShellLine returns the line for Windows.
@@ -123,6 +137,8 @@ type Invitation struct {
 	Names       *Names        // nil: the network has none
 	// ForeignRoots are those of a planet on which the cluster is a guest. A device that has one of them keeps its planet.
 	ForeignRoots []vl1.Address
+	// Moon is orbited by those devices, so that they relay through the cluster. nil: none.
+	Moon *vl1.World
 	// MovesFrom is the network that the device leaves for this one. It goes back there if this one does not come up. 0: none.
 	MovesFrom vl2.NetworkID
 
@@ -142,7 +158,13 @@ func (v *Invitation) fill(script, names string) string {
 			wgetLinks = append(wgetLinks, l.wgetOptions()+other)
 		}
 	}
+	moonID, moonCommands, moonBase64 := "", "  :", ""
+	if v.Moon != nil {
+		raw := v.Moon.AppendBinary(nil)
+		moonID, moonCommands, moonBase64 = vl1.Address(v.Moon.ID).String(), printfCommands(raw), base64.StdEncoding.EncodeToString(raw)
+	}
 	return strings.NewReplacer(
+		"@MOON_ID@", moonID, "@MOON@", moonCommands, "@MOON_BASE64@", moonBase64,
 		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),
 		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names, "@FOREIGN_ROOTS@", anyOf(v.ForeignRoots),
 		"@WGET_LINKS@", strings.Join(wgetLinks, "\n"), "@OLD_NETWORK@", v.MovesFrom.String(),
@@ -170,7 +192,8 @@ func (v *Invitation) Shell() string {
 	if v.MovesFrom != 0 {
 		script = moveShell
 	}
-	return v.fill(fillShell(strings.Replace(script, "@JOIN@", joinShell, 1), v.Planet), names)
+	join := strings.NewReplacer("@BOOT@", bootShell, "@SERVER@", serverShell).Replace(joinShell)
+	return v.fill(fillShell(strings.Replace(script, "@JOIN@", join, 1), v.Planet), names)
 }
 
 // PowerShell returns the script for Windows.

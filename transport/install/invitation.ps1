@@ -14,6 +14,7 @@
   }
   if ($@HAS_NAMES@) { $null = Invoke-Client "network/$network" POST '{"allowDNS": true}' }
   $works = Wait-Until { (Get-Network $network).status -eq 'OK' }
+  Add-Moon
   Write-Host $answer
   Write-Undo "zerotier-cli leave $network"
   if (-not $works) { throw 'The device is let in, but ZeroTier has not set up the network: see zerotier-cli listnetworks' }

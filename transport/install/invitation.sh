@@ -43,9 +43,13 @@ and run the line again. The invitation is not used yet."
   await 30 is_configured "$network" || echo "The device is let in, but ZeroTier has not set up the network: see $shown_cli listnetworks" >&2
   undo_names=''
   ! @HAS_NAMES@ || turn_on_names
+  orbit_moon
+  stays=1
+  keep_after_reboot || stays=''
   printf '%s\n' "$answer"
   [ -z "$is_gateway" ] || echo "It forwards to $gateway_ranges."
   undo_after "${is_gateway:+${sudo}sh $gateway_file remove; }$undo_names$shown_cli leave $network"
+  [ -n "$stays" ] || fail "$lost_at_reboot"
   is_configured "$network"
 }
 

@@ -19,6 +19,8 @@ listpeers) [ ! -e ROOT/guest ] || echo '200 listpeers 778cde7190 192.0.2.1/9993;
 listnetworks) for id in $(cat ROOT/networks); do echo "200 listnetworks $id my home 00:00:00:00:00:00 OK PRIVATE zt0 10.1.0.2/24"; done ;;
 join) grep -q "$2" ROOT/networks || echo "$2" >>ROOT/networks ;;
 leave) grep -v "$2" ROOT/networks >ROOT/left; mv ROOT/left ROOT/networks ;;
+orbit) echo "$2" >ROOT/orbits ;;
+deorbit) rm ROOT/orbits ;;
 esac
 `
 
@@ -51,6 +53,7 @@ func invitation() *install.Invitation {
 	return &install.Invitation{
 		Planet: planet(), Network: 0xa7971e720d000001, Controllers: []vl1.Address{0xa7971e720d},
 		ForeignRoots: []vl1.Address{0x62f865ae71, 0x778cde7190},
+		Moon:         &vl1.World{Type: vl1.WorldMoon, ID: 0xa7971e720d, Timestamp: 1, Roots: planet().Roots[:1]},
 		Links:        []install.Link{{URL: "https://dead/i/code"}, {URL: "https://[2001:db8::1]/i/code", Pin: "sha256//x"}},
 	}
 }

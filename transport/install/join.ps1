@@ -84,8 +84,20 @@
 
   function Undo-Planet { if ($done.planet) { Move-Item -Force $backup $file; Restart-Service ZeroTierOneService -Force } }
 
+  # Add-Moon lets a device with the foreign planet relay through the cluster.
+  function Add-Moon($id = '@MOON_ID@') {
+    if (-not $guest -or -not $id) { return }
+    try {
+      $moon = Join-Path ([IO.Directory]::CreateDirectory((Join-Path $zt 'moons.d')).FullName) "000000$id.moon"
+      if (-not (Test-Path $moon)) { [IO.File]::WriteAllBytes($moon, [Convert]::FromBase64String('@MOON_BASE64@')) }
+      $null = Invoke-Client "moon/$id" POST "{`"seed`": `"$id`"}"
+      $done.moon = $id
+    } catch { Write-Warning "The moon of the cluster could not be added: $_" }
+  }
+
   # Write-Undo prints a line that runs some commands, and puts the planet back.
   function Write-Undo($undo) {
+    if ($done.moon) { $undo += "; zerotier-cli deorbit $($done.moon)" }
     if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
     Write-Host "This line undoes it all:`n`n  $undo`n"
   }

@@ -3,7 +3,10 @@ controllers='@CONTROLLERS@'
 links='@LINKS@'
 wget_links='@WGET_LINKS@'
 foreign_roots='@FOREIGN_ROOTS@' # a device with one of these keeps its planet
+moon_id='@MOON_ID@' # such a device orbits this moon; empty: none
 @CLIENT@
+@BOOT@
+@SERVER@
 # These post the device to a URL, after the options that verify its server. They set $status and $answer.
 post_by_curl() {
   reply=$(curl -gsS --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "$form" --data-urlencode "host=$(uname -n)" "$@" 2>&1)
@@ -59,8 +62,11 @@ identify() {
   begin
   set -f # an IPv6 address has brackets
   joined='' replaced='' guest='' stale='' subnets=''
-  if [ -n "$pid" ]; then await 20 has_address; else has_address; fi || # a container may just have started it
-    fail "ZeroTier does not run: start it${restart:+ with $restart}. Nothing was changed."
+  if [ -n "$pid" ]; then await 20 has_address; else has_address; fi # a container may just have started it
+  if [ -z "$address" ]; then
+    rootd_is_here || fail "ZeroTier does not run: start it${restart:+ with $restart}. Nothing was changed."
+    start_beside_rootd
+  fi
   if has_planet "$foreign_roots"; then
     guest=1 roots=$foreign_roots
   elif ! has_planet "$roots"; then
@@ -119,8 +125,9 @@ join_network() {
 on a host, run modprobe tun."
 }
 
-# undo_after COMMANDS prints a line that runs them, and puts the planet back.
+# undo_after COMMANDS prints a line that runs them, takes back what boot.sh has done, and puts the planet back.
 undo_after() {
+  set -- "$undo_boot$undo_moon$1"
   [ -n "$guest" ] || [ ! -e "$backup" ] || set -- "$1; $undo_planet"
   printf 'This line undoes it all:\n\n  %s\n\n' "$1"
 }

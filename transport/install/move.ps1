@@ -26,6 +26,15 @@
     return
   }
 
+  # Each network has its own adapter. Windows calls a new one Public, and its firewall then blocks file sharing and remote desktop.
+  function Get-Profile($id) { Get-NetConnectionProfile | Where-Object { $_.InterfaceAlias -eq "ZeroTier One [$id]" } }
+  $wasPrivate = try { "$((Get-Profile $old).NetworkCategory)" -eq 'Private' } catch { $false }
+  function Restore-Profile($id) {
+    if (-not $wasPrivate) { return }
+    $set = { Set-NetConnectionProfile -InterfaceIndex (Get-Profile $id).InterfaceIndex -NetworkCategory Private; $true }
+    if (-not (Wait-Until $set)) { Write-Warning "Set the profile of the network 'ZeroTier One [$id]' to Private, as it was before." }
+  }
+
   $was = Get-Network $old
   $settings = '{}'
   if ($was) { $settings = $was | Select-Object allowManaged, allowGlobal, allowDefault, allowDNS | ConvertTo-Json -Compress }
@@ -53,9 +62,12 @@
         if ($done.leave -and $oldConfig) { [IO.File]::WriteAllBytes($oldFile, $oldConfig) }
         if ($done.leave) { $null = Invoke-Client "network/$old" POST $settings }
       } finally { Undo-Planet }
+      if ($done.leave) { Restore-Profile $old }
       try { $null = Invoke-Server back } catch { } # the device stays listed as moving
     }
   }
+  Restore-Profile $network
+  Add-Moon
   Write-Host "This device has moved to network $network, with the addresses $((Get-Network $network).assignedAddresses)."
   $changed = 'allowGlobal', 'allowDefault', 'allowDNS' | Where-Object { $was.$_ } | ForEach-Object { "; zerotier-cli set $old $_=1" }
   Write-Undo "zerotier-cli leave $network; zerotier-cli join $old$(-join $changed)"

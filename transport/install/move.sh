@@ -61,6 +61,13 @@ update_openwrt() {
   rm -f "$home/networks.d/$old.conf"
 }
 
+# This is a function because the bash 3.2 of macOS ends a command substitution at the first pattern of a case.
+commands_for_old_settings() {
+  for setting in $settings; do
+    case $setting in allowManaged=1 | allow[GD]*=0) ;; *) printf '; %s' "$shown_cli set $old $setting" ;; esac
+  done
+}
+
 # give_up goes back to the old network. Its saved configuration works at once, also without its controller.
 give_up() {
   trap : INT TERM
@@ -100,12 +107,15 @@ move() {
   await 45 is_up || give_up "Network $network has not come up: its status is $(row_of "$network" | cut -d ' ' -f 1)."
   trap : INT TERM
   update_openwrt
+  orbit_moon
+  stays=1
+  keep_after_reboot || stays=''
+  [ ! -f /etc/config/zerotier ] || undo_boot="${sudo}sed -i s/$network/$old/g /etc/config/zerotier; "
   echo "This device has moved to network $network, with the addresses $(addresses_in "$network")."
   echo "If a script or a container's command joins $old at each start, change it."
-  undo_after "$shown_cli leave $network; $shown_cli join $old$(for setting in $settings; do
-    case $setting in allowManaged=1 | allow[GD]*=0) ;; *) printf '; %s' "$shown_cli set $old $setting" ;; esac
-  done)"
+  undo_after "$shown_cli leave $network; $shown_cli join $old$(commands_for_old_settings)"
   ask moved || echo "The servers were not told, and notice it in some minutes: $answer" >&2
+  [ -n "$stays" ] || fail "$lost_at_reboot"
 }
 
 # lock fails while another move runs. One that was killed, or ended with the machine, has left its directory.

@@ -29,6 +29,8 @@ type windows struct {
 	reports  []string
 	refuses  string // the action at which the member does that
 	silent   bool   // the root does not answer
+	guest    bool   // it has the planet of the upstream
+	orbits   string // the ID of its moon
 	noPort   bool   // the adapter of the new network fails
 }
 
@@ -41,6 +43,13 @@ const (
 	windowsParts = `
 function New-Object { [pscustomobject]@{} | Add-Member -PassThru ScriptMethod IsInRole { $true } }
 function Get-Service { $true }
+function Get-NetConnectionProfile {
+  [pscustomobject]@{ InterfaceAlias = 'ZeroTier One [8056c2e21c000001]'; InterfaceIndex = 7; NetworkCategory = 'Private' }
+  [pscustomobject]@{ InterfaceAlias = 'ZeroTier One [a7971e720d000001]'; InterfaceIndex = 8; NetworkCategory = 'Public' }
+}
+function Set-NetConnectionProfile($InterfaceIndex, $NetworkCategory) {
+  [IO.File]::WriteAllText('ROOT/profile', "$InterfaceIndex $NetworkCategory")
+}
 function Restart-Service { Copy-Item -Force ROOT/ZeroTier/One/planet ROOT/running }
 function Invoke-CimMethod($ClassName, $MethodName, $Arguments) {
   $text = [Text.Encoding]::Unicode.GetString([Convert]::FromBase64String(($Arguments.CommandLine -split ' ')[-1]))
@@ -98,7 +107,12 @@ func (w *windows) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		answer = map[string]any{"address": "1234567890"}
 	case last == "peer":
 		root := map[bool]string{true: "a7971e720e", false: "cafe04eba9"}[w.read("running") == string(planet().AppendBinary(nil))]
+		if w.guest {
+			root = "778cde7190"
+		}
 		answer = []any{map[string]any{"address": root, "role": "PLANET", "paths": []any{map[string]any{"active": !w.silent}}}}
+	case strings.HasPrefix(r.URL.Path, "/moon/"):
+		w.orbits = last
 	case last == "network":
 		answer = w.listNetworks()
 	case r.Method == http.MethodDelete:
@@ -182,6 +196,16 @@ func TestPowerShellInvitation(t *testing.T) {
 	w.is(true, "check check redeem", oldID, newID)
 }
 
+func TestPowerShellAddsTheMoon(t *testing.T) {
+	w := newWindows(t)
+	w.guest = true
+	w.says(w.line(w.script(false)), true, "zerotier-cli deorbit a7971e720d")
+	w.is(false, "check redeem", oldID, newID)
+	if w.orbits != "a7971e720d" || w.read(windowsHome+"/"+moonFile) != string(invitation().Moon.AppendBinary(nil)) {
+		t.Errorf("it orbits %q, and the file is %q", w.orbits, w.read(windowsHome+"/"+moonFile))
+	}
+}
+
 func TestPowerShellRefusal(t *testing.T) {
 	w := newWindows(t)
 	w.refuses = "redeem"
@@ -213,6 +237,9 @@ func TestPowerShellMove(t *testing.T) {
 			w.is(true, map[string]string{"at the desk": "", "over SSH": "check "}[name]+"check moving moved", newID)
 			if w.networks[newID]["allowDefault"] != true {
 				t.Errorf("the settings are %v", w.networks)
+			}
+			if got := w.read("profile"); got != "8 Private" {
+				t.Errorf("the firewall profile of the new adapter: %s", got)
 			}
 		})
 	}
