@@ -42,6 +42,9 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 		w.loopBack(b, hopByte, from)
 		return nil
 	}
+	if u := r.upstream.Load(); u != nil && w.relayAsMoon(*u, dest, b, hopByte, from) {
+		return nil
+	}
 	if w.guard != nil && w.blocksRelay(b, hopByte, from) {
 		return nil
 	}

@@ -20,7 +20,8 @@ func newUpstream(e *env) *cobra.Command {
 	return group("upstream", "Let devices with the default planet join, through ZeroTier's roots",
 		"With an upstream, the cluster is a guest on a foreign planet, such as ZeroTier's own. Its devices join the networks of the cluster "+
 			"with zerotier-cli join alone. Those roots are a third party's service, under their terms.",
-		newUpstreamSet(e), newUpstreamStatus(e), newUpstreamDevices(e), newUpstreamForward(e), newUpstreamMoon(e), newUpstreamOff(e))
+		newUpstreamSet(e), newUpstreamStatus(e), newUpstreamDevices(e), newUpstreamRelay(e), newUpstreamForward(e),
+		newUpstreamMoon(e), newUpstreamOff(e))
 }
 
 // upstreamWait is how long the foreign roots may take to answer. A root admits one new identity in two seconds.
@@ -132,7 +133,7 @@ func (e *env) printUpstream(u *admin.Upstream) {
 		}
 		e.fields(
 			"planet", fmt.Sprintf("world %s of %s, fingerprint %s", u.Planet.WorldID, stamp(u.Planet.Time), u.Planet.Fingerprint),
-			"forwarding", onOff(u.Forward), "speaker", speaker, "devices", describeUpstreamDevices(u),
+			"relay", describeRelay(u), "forwarding", onOff(u.Forward), "speaker", speaker, "devices", describeUpstreamDevices(u),
 		)
 	}
 	if len(u.Roots) > 0 {
@@ -193,6 +194,44 @@ func newUpstreamDevices(e *env) *cobra.Command {
 	}
 }
 
+func parseOnOff(word string) (bool, error) {
+	if word != "on" && word != "off" {
+		return false, usageError("%q: choose on or off", word)
+	}
+	return word == "on", nil
+}
+
+func describeRelay(u *admin.Upstream) string {
+	if u.Relay == 0 {
+		return "off"
+	}
+	return fmt.Sprintf("on, for devices that have used an invitation or zerotier-cli orbit %[1]v %[1]v", u.Relay)
+}
+
+func newUpstreamRelay(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "relay on|off",
+		Short: "Let devices of the foreign planet relay through this cluster",
+		Long: "The relay is on by default. The install command of an invitation then adds the cluster to the device as a moon. " +
+			"If the cluster is nearer than the foreign roots, it relays the device's packets that have no direct path, " +
+			"also those of other networks. " +
+			"After off, invitations add no moon, and devices that have it return to the foreign roots within a minute.",
+		Example:   "  rootctl upstream relay off",
+		ValidArgs: []string{"on", "off"},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			on, err := parseOnOff(args[0])
+			if err != nil {
+				return err
+			}
+			u, err := e.rootd().SetUpstream(cmd.Context(), &admin.UpstreamChange{Relay: &on})
+			if err == nil && on && u.Relay == 0 {
+				err = &userError{what: "this version of rootd has no relay for the foreign planet", hint: "upgrade the cluster"}
+			}
+			return e.print(u, err, func() { e.fields("relay", describeRelay(u)) })
+		},
+	}
+}
+
 func newUpstreamForward(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "forward on|off",
@@ -203,10 +242,11 @@ func newUpstreamForward(e *env) *cobra.Command {
 		Example:   "  rootctl upstream forward on",
 		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !slices.Contains(cmd.ValidArgs, args[0]) {
-				return usageError("%q: choose on or off", args[0])
+			on, err := parseOnOff(args[0])
+			if err != nil {
+				return err
 			}
-			u, err := e.rootd().SetUpstream(cmd.Context(), &admin.UpstreamChange{Forward: new(args[0] == "on")})
+			u, err := e.rootd().SetUpstream(cmd.Context(), &admin.UpstreamChange{Forward: &on})
 			return e.print(u, err, func() { e.fields("forwarding", onOff(u.Forward)) })
 		},
 	}

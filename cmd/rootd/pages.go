@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/portal"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // listenForProxy opens the port for a web server in front of the public pages. If that fails, rootd still serves clients.
@@ -23,6 +24,12 @@ func (m *member) listenForProxy(ctx context.Context) {
 func (m *member) newPortal() *portal.Portal {
 	o := portal.Options{Cluster: m.cluster, Identity: m.dir.Identity, Networks: m.networks, Listens: m.servesPages, Logger: m.log}
 	o.ForeignRoots, o.ListensIPv6 = m.upstream.Serving, m.servesPagesIPv6
+	o.RelayMoon = func() *vl1.World {
+		if m.hasMoons { // the operator's own moon usually has the same ID
+			return nil
+		}
+		return m.upstream.RelayMoon()
+	}
 	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
 	o.Session = m.cfg.Console.Session
 	o.Check = m.cfg.Pages.Check && m.process != nil // in tests, members share a process and have no real network

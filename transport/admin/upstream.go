@@ -20,6 +20,7 @@ type Upstreams interface {
 type UpstreamChange struct {
 	Planet  []byte `json:"planet,omitempty" limit:"16384"` // the file of a client; base64 in JSON
 	Forward *bool  `json:"forward,omitempty"`
+	Relay   *bool  `json:"relay,omitempty"` // see [Upstream.Relay]
 	DryRun  bool   `json:"dry_run,omitempty"`
 }
 
@@ -30,6 +31,8 @@ type Upstream struct {
 	Forward bool `json:"forward"`
 	// Moon lists the foreign roots, for devices on the cluster's own planet. Base64 in JSON.
 	Moon []byte `json:"moon,omitempty"`
+	// Relay is the ID and the seed of the moon through which devices of the foreign planet relay. It is missing while the relay is off.
+	Relay vl1.Address `json:"relay,omitzero"`
 
 	Speaker   string         `json:"speaker,omitempty"` // the member that speaks to foreign roots
 	SeenAt    netip.AddrPort `json:"seen_at,omitzero"`  // its endpoint, as they see it
@@ -104,8 +107,8 @@ func (d *UpstreamDevice) Path() string {
 var (
 	getUpstream = plain("GET /v1/upstream", "show the upstream", "The foreign planet, its roots, and the member that speaks to them",
 		Upstreams.Upstream)
-	setUpstream = declare("PUT /v1/upstream", "set the upstream", "Become a guest on a foreign planet, or turn forwarding on or off",
-		Upstreams.SetUpstream).limit(16 << 10)
+	setUpstream = declare("PUT /v1/upstream", "set the upstream",
+		"Become a guest on a foreign planet, or turn forwarding or the relay on or off", Upstreams.SetUpstream).limit(16 << 10)
 	removeUpstream  = plain("DELETE /v1/upstream", "turn the upstream off", "Leave the foreign planet", Upstreams.RemoveUpstream)
 	upstreamDevices = plain("GET /v1/upstream/devices", "list the devices of the upstream", "How each device of the foreign planet is reached",
 		Upstreams.UpstreamDevices).in("devices")

@@ -32,6 +32,8 @@ type Options struct {
 	ListensIPv6 func() netip.AddrPort
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
+	// RelayMoon returns the moon that those devices should orbit, or nil.
+	RelayMoon func() *vl1.World
 	// Certificate is the operator's own for the name of the pages. It may be nil.
 	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Session is how long a login by an API token lasts.

@@ -124,6 +124,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	}
 	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
+	script.Moon = p.o.RelayMoon()
 	script.GatewayTo, script.SiteToSite, script.NoMasquerade = v.GatewayTo, v.SiteToSite, v.NoMasquerade
 	script.Hops, script.Probers = gateway.AddressesFor(s, v.Network, v.GatewayTo)
 	if at := p.o.Listens(); at.Addr().Is4() {

@@ -13,7 +13,7 @@ var ForeignPlanet = declareSingle(GoesBack, Collection[Upstream]{
 	Name: "upstream", Noun: "upstream", Level: asDocuments,
 	Describe: func(u *Upstream) string {
 		if w := u.World(); w != nil {
-			return parts(fmt.Sprintf("planet %x", w.ID), when(u.Forward, "forwards"))
+			return parts(fmt.Sprintf("planet %x", w.ID), when(u.Forward, "forwards"), when(u.NoRelay, "no relay"))
 		}
 		return "off"
 	},
@@ -21,7 +21,7 @@ var ForeignPlanet = declareSingle(GoesBack, Collection[Upstream]{
 		if is, was := now.World(), then.World(); (is == nil) != (was == nil) || is != nil && is.ID != was.ID {
 			now.SetPlanet(then.Planet, time.Time{})
 		}
-		now.Forward = then.Forward
+		now.Forward, now.NoRelay = then.Forward, then.NoRelay
 		return now
 	},
 	Opens: func(now, next *Upstream) string {
@@ -33,6 +33,7 @@ var ForeignPlanet = declareSingle(GoesBack, Collection[Upstream]{
 type Upstream struct {
 	Planet  []byte `json:"planet,omitempty"`
 	Forward bool   `json:"forward,omitempty"`
+	NoRelay bool   `json:"no_relay,omitempty"` // devices of the foreign planet should not relay through the cluster
 	// Changed rises with each new planet, and when an operator sets the same one again. It is the timestamp of the moon, in ms.
 	Changed uint64         `json:"changed,omitempty"`
 	Speaker table.MemberID `json:"speaker,omitempty"`

@@ -15,9 +15,10 @@ type config struct {
 	ownPlanet  *fsm.Planet
 	identities []*vl1.SecretIdentity // the root's is the first
 
-	planet *vl1.World // nil: there are only foreign roots in the own planet
-	roots  []*foreignRoot
-	moon   packetpath.Moon
+	planet    *vl1.World // nil: there are only foreign roots in the own planet
+	roots     []*foreignRoot
+	moon      packetpath.Moon // lists the foreign roots
+	relayMoon *vl1.World      // lists the cluster; nil without a foreign planet
 }
 
 // foreignRoot is a root that is somebody else's.
@@ -31,7 +32,7 @@ type foreignRoot struct {
 func newConfig(s *settings, ownPlanet *fsm.Planet, identities []*vl1.SecretIdentity) *config {
 	c := &config{settings: s, ownPlanet: ownPlanet, identities: identities, planet: s.World(), roots: foreignRoots(s, ownPlanet)}
 	if c.planet != nil {
-		c.moon = moonOf(s, identities[0])
+		c.moon, c.relayMoon = moonOf(s, identities[0]), relayMoonOf(identities[0])
 	}
 	for _, r := range c.roots {
 		r.keys = map[vl1.Address]*vl1.Key{}

@@ -32,9 +32,10 @@ const (
 type device struct {
 	id vl1.Identity
 	// foreign is set unless it is a client of the root, too. Such a client is answered here only if a foreign root relays for it.
-	foreign atomic.Bool
-	rate    packetpath.Bucket // of its packets, except frames
-	woken   atomic.Bool       // it is in the queue of that name
+	foreign     atomic.Bool
+	rate        packetpath.Bucket // of its packets, except frames
+	relayBudget packetpath.Bucket // of the bytes that the cluster relays for it
+	woken       atomic.Bool       // it is in the queue of that name
 
 	// These belong to the loop.
 	due  int64
@@ -52,6 +53,10 @@ type device struct {
 	needed  int64 // the last one that concerned a network of the cluster
 	told    int64 // the last credentials from the root's identity
 	left    bool  // it has become a client of the root
+
+	orbits     bool  // it has the relay moon
+	repelled   bool  // the answer to its last HELLO has made the moon seem far
+	orbitDueAt int64 // see [loop.keepOrbit]
 
 	unconfirmed []vl1.Packet // pushes on the main path since its last answer, not sealed
 	housekeeping

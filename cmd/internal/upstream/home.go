@@ -182,7 +182,7 @@ func (l *loop) visitAtHome(d *device) (due int64, keep bool) {
 		l.handOver(d, to)
 		return l.now, true
 	}
-	due = min(l.keepMainPath(d), l.pin(d), l.sendInvitation(d), l.survey(d), l.now+visitEvery)
+	due = min(l.keepMainPath(d), l.pin(d), l.sendInvitation(d), l.survey(d), l.keepOrbit(d), l.now+visitEvery)
 	if d.Endpoint = (netip.AddrPort{}); d.main != nil {
 		d.Endpoint = d.main.Endpoint()
 	}

@@ -133,6 +133,8 @@ func (n *Node) handle(w packetpath.Wire, d *device, a arrival) (known, mine bool
 		w.NoteConfirmation(p)
 	case vl1.VerbEcho:
 		n.echo(w, d, c, at, a)
+	case vl1.VerbWhois:
+		n.answerWhois(w, d, c, at, p)
 	case vl1.VerbMulticastGather:
 		n.gather(w, d, c, a)
 	case vl1.VerbNetworkConfigRequest, vl1.VerbNetworkCredentials, vl1.VerbMulticastLike, vl1.VerbError,
@@ -255,7 +257,11 @@ func (n *Node) hello(w packetpath.Wire, d *device, c *contact, a arrival) bool {
 	if at != nil && h.SentTo.IsValid() {
 		at.sentTo = h.SentTo
 	}
-	answer := vl1.AppendOKHello(w.Packet(c.own, d.id.Address, vl1.VerbOK), a.packet.ID(), new(w.OKHello(&h, a.from)))
+	ok := w.OKHello(&h, a.from)
+	if c.own == n.config.Load().identities[0].Address {
+		n.noteOrbit(w, d, &h, &ok, a.via.IsValid() || at != nil && at.confirmed)
+	}
+	answer := vl1.AppendOKHello(w.Packet(c.own, d.id.Address, vl1.VerbOK), a.packet.ID(), &ok)
 	if a.via.IsValid() {
 		n.sendRelayed(w, d, c, answer)
 	} else { // the answer and an ECHO are smaller than a HELLO

@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -28,6 +29,19 @@ func (l *loop) checkAddress() {
 	}
 	if next != nil {
 		next.due, s.checkAt = l.now, l.now+checkAddressEvery
+	}
+}
+
+// followEndpoints makes all HELLOs due when the log has other endpoints of this member. Without a NAT, that is how a new address shows.
+func (l *loop) followEndpoints() {
+	s := l.speaking
+	self, ok := l.state.Member(l.self)
+	if !ok || slices.Equal(self.Endpoints, s.endpoints) {
+		return
+	}
+	s.endpoints = self.Endpoints
+	for _, t := range s.talks {
+		t.due = min(t.due, l.now)
 	}
 }
 

@@ -81,6 +81,12 @@ func applyChange(s *settings, q *admin.UpstreamChange, state *fsm.State, now tim
 	if q.Forward != nil {
 		s.Forward = *q.Forward
 	}
+	if q.Relay != nil {
+		if state.Feature() < relayLevel {
+			return admin.Refuse(setUpstream, fmt.Sprintf("the relay needs feature level %d", relayLevel), "rootctl upgrade finalize")
+		}
+		s.NoRelay = !*q.Relay
+	}
 	return nil
 }
 

@@ -37,7 +37,8 @@ type speaker struct {
 	behindNAT  bool
 	answeredAt int64 // by any root; at first the time when this member began to speak
 	reportAt   int64
-	checkAt    int64 // see [loop.checkAddress]
+	checkAt    int64            // see [loop.checkAddress]
+	endpoints  []netip.AddrPort // of this member, at the last [loop.followEndpoints]
 }
 
 // talk is the contact of one identity with one root in one family.
@@ -75,6 +76,7 @@ func (l *loop) speak() {
 	if s.of != l.c || s.ipv6 != l.members.ipv6 {
 		l.planTalks()
 	}
+	l.followEndpoints()
 	l.checkAddress()
 	for _, t := range s.talks {
 		switch {

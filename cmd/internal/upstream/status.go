@@ -59,6 +59,9 @@ func (n *Node) describe(s *settings) *admin.Upstream {
 	if planet := s.World(); planet != nil {
 		u.Planet, u.Moon = cluster.Summary(&fsm.Planet{World: planet, Raw: s.Planet}), n.moonFor(s).Raw
 	}
+	if offersRelay(state, s) {
+		u.Relay = state.Cluster.Root.Address
+	}
 	u.Speaker = state.MemberName(n.membersIn(state).speaker)
 	r := n.reportFor(s)
 	if r != nil {
