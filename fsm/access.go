@@ -217,8 +217,7 @@ func (s *State) Refuses(a vl1.Address) bool {
 
 // Guest reports whether a device may use the root only because it is open to everybody. Any goroutine.
 func (s *State) Guest(a vl1.Address) bool {
-	r, ok := s.Access.Rule(a)
-	return s.Access.Mode == AccessEverybody && !(ok && r.Verdict == AccessAllow) && !s.Networks.Authorizes(a) && !s.isRootOrController(a)
+	return s.Access.Mode == AccessEverybody && !s.IsOwn(a)
 }
 
 // AccessVersion is comparable. For states with the same version, [State.Refuses] and [State.Guest] give the same results.

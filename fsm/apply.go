@@ -140,7 +140,7 @@ func (f *FSM) change(at *table.Cursor, c *Change, seen uint32) {
 	case !c.HasKey:
 		n.Unknown++
 		return
-	case f.st.Peers >= f.st.Settings.MaxPeers:
+	case !f.st.HasRoomFor(c.Address, f.st.Settings.MaxPeers):
 		n.Full++
 		return
 	default:

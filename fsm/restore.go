@@ -138,7 +138,7 @@ func (f *FSM) restoreBegin(c *Restore) error {
 	if err := next.check(); err != nil {
 		return err
 	}
-	if c.Peers > uint64(next.MaxPeers) {
+	if c.Peers > uint64(f.st.restoreLimit(&next)) {
 		return fmt.Errorf("%w: %d peers, the setting max_peers allows %d", ErrRestoring, c.Peers, next.MaxPeers)
 	}
 	f.dropStaged()

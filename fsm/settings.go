@@ -20,7 +20,8 @@ import (
 type Settings struct {
 	PeerExpiry         time.Duration
 	KeepAlive          time.Duration // large clusters wait longer
-	MaxPeers           int
+	MaxPeers           int           // see [State.PeerLimit]
+	MaxPublicDevices   int           // 0: see [State.PublicDeviceLimit]
 	MemberSuspectAfter time.Duration
 	MemberDownAfter    time.Duration
 	MemberLostAfter    time.Duration
@@ -76,8 +77,13 @@ func SettingKeys() []SettingKey {
 			func(s *Settings) *time.Duration { return &s.KeepAlive }, 6*time.Hour, 10*time.Minute, 3*day),
 		duration(RecordsLevel, "keep_changes", "time for which rootctl changes lists a change; the last 1,000 always stay (24h to 87600h)",
 			func(s *Settings) *time.Duration { return &s.KeepChanges }, 400*day, day, 3650*day),
-		number(1, "max_peers", "devices that the cluster remembers; new ones beyond are refused (1 to 1000000000)",
-			func(s *Settings) *int { return &s.MaxPeers }, 50_000_000, 1, 1_000_000_000),
+		number(1, "max_peers",
+			"devices that the cluster remembers; its own always get a place "+
+				"(1 to 1000000000; unless set, at most one for each KiB of memory)",
+			func(s *Settings) *int { return &s.MaxPeers }, defaultMaxPeers, 1, mostDevices),
+		number(CapacityLevel, "max_public_devices",
+			"devices at which a public network admits no more by itself (0 to 1000000000; 0: one for each 64 KiB of memory)",
+			func(s *Settings) *int { return &s.MaxPublicDevices }, 0, 0, mostDevices),
 		duration(1, "member_down_after", "silence after which a member is declared down (5s to 1h)",
 			func(s *Settings) *time.Duration { return &s.MemberDownAfter }, 30*time.Second, 5*time.Second, time.Hour),
 		duration(1, "member_lost_after", "silence towards most other members after which a member is declared down (1s to 1m; 0s: off)",

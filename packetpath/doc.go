@@ -21,6 +21,7 @@
 //	stats.go      counters and rates                        roam.go       peers that change their address
 //	partners.go   introduces them to their partners again   reset.go      makes a client test its direct paths
 //	upstream.go   packets from and to a foreign planet      otherroots.go probes the other roots
+//	moon.go       relays for devices of that planet         capacity.go   keeps room for own devices
 //	takeover.go   takes the clients of a failed root        detour.go     packets whose usual way is in doubt
 //	pulse.go      finds clients whose path has broken       reopen.go     opens a NAT through another root
 //	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard

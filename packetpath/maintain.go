@@ -186,6 +186,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	if s.route(w.now) != nil && w.isClient(s) {
 		book.clientSeenMs = w.now
 	}
+	w.recordIfOwn(s)
 	s.forgetCorrection()
 	w.finishSweep(book.roams, s)
 	w.watchPulse(&book.checks, s)
@@ -214,7 +215,9 @@ func (w *worker) addressTaken(s *session) bool {
 	}
 	s.checked.set(w.now)
 	var rec table.Record
-	return w.root.view.Peer(s.id.Address, &rec) && rec.Key != s.id.Key
+	recorded := w.root.view.Peer(s.id.Address, &rec)
+	s.marks.set(markUnrecorded, !recorded)
+	return recorded && rec.Key != s.id.Key
 }
 
 // keepWarm sends an ECHO if the relay path has been silent for long. Clients since 1.10.3 send something every 225 s, but many NATs close

@@ -28,7 +28,7 @@ func (w *worker) like(peer vl1.Address, p vl1.Packet) {
 	}
 	for i := range groups.Len() {
 		g := groups.At(i)
-		if !w.likeAtHome(peer, &g) || w.root.groups.Like(peer, g, w.now) {
+		if !w.likeAtHome(peer, &g) || w.subscribe(peer, g) {
 			w.inc(Likes)
 		} else {
 			w.inc(LikesRefused)
@@ -135,7 +135,7 @@ func (w *worker) likedAtMember(b []byte) {
 	peer := vl1.AddressFrom(b)
 	groups := vl1.GroupList(b[vl1.AddressLen:])
 	for i := range groups.Len() {
-		w.root.groups.Like(peer, groups.At(i), w.now)
+		w.subscribe(peer, groups.At(i))
 	}
 }
 
@@ -277,6 +277,10 @@ func (t *GroupTable) count(peer vl1.Address) *groupCount {
 // Like subscribes a peer to a group at the time now, in milliseconds. It returns false for a new subscription beyond a limit. It does not
 // allocate for a known one.
 func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
+	return t.likeWithin(t.limits, peer, g, now)
+}
+
+func (t *GroupTable) likeWithin(limits GroupLimits, peer vl1.Address, g vl1.Group, now int64) bool {
 	s := t.shard(g.Network)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -284,7 +288,7 @@ func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
 		s.groups[g].touch(i, now)
 		return true
 	}
-	if !t.admit(s, peer, g.Network) {
+	if !t.admit(limits, s, peer, g.Network) {
 		return false
 	}
 	gr := s.groups[g]
@@ -298,18 +302,18 @@ func (t *GroupTable) Like(peer vl1.Address, g vl1.Group, now int64) bool {
 }
 
 // admit checks the limits for one more subscription, and adds it to the counts that all shards share. It is called with s locked.
-func (t *GroupTable) admit(s *groupShard, peer vl1.Address, network uint64) bool {
-	if int(s.networks[network]) >= t.limits.PerNetwork {
+func (t *GroupTable) admit(limits GroupLimits, s *groupShard, peer vl1.Address, network uint64) bool {
+	if int(s.networks[network]) >= limits.PerNetwork {
 		return false
 	}
-	if t.pairs.Add(1) > int64(t.limits.Total) {
+	if t.pairs.Add(1) > int64(limits.Total) {
 		t.pairs.Add(-1)
 		return false
 	}
 	c := t.count(peer)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if int(c.groups[peer]) >= t.limits.PerPeer {
+	if int(c.groups[peer]) >= limits.PerPeer {
 		t.pairs.Add(-1)
 		return false
 	}

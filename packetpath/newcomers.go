@@ -206,10 +206,7 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 			return nil
 		}
 	}
-	s := r.sessions.insert(&session{id: id, key: key})
-	if s == nil {
-		w.limitedAt(LimitSessions, from)
-	}
+	s := w.addSession(&session{id: id, key: key}, from, p.Suite() == vl1.SuitePoly1305)
 	if s == nil || s.id != id {
 		w.inc(SessionsFull)
 		return nil

@@ -250,9 +250,8 @@ func (w *worker) activate(s *session, from origin) *session {
 		p.origin = from // add the local address that the peer uses
 	}
 	s.mu.Unlock()
-	if s = r.sessions.insert(s); s == nil {
+	if s = w.addSession(s, from, false); s == nil {
 		w.inc(SessionsFull)
-		w.limitedAt(LimitSessions, from)
 	}
 	return s
 }

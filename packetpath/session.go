@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"iter"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -119,18 +120,19 @@ type marks struct{ bits atomic.Uint32 }
 type mark uint32
 
 const (
-	markAssumed   mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	markOwedReset                  // it has not answered the reset of the last sweep
-	markHurried                    // its NAT had closed between two keep-alives, when it was last invited
-	markPulseV6                    // the family of its last pulse
-	markBrisk                      // it has a pulse, and not that of lowBandwidthMode
-	markSlowed                     // it was told a long round trip, while this member stepped back
-	markCorrected                  // it has been told the true one since
-	markWatched                    // a check waits for its next pulse
-	markMeasured4                  // the handoff manager is measuring it in IPv4
-	markMeasured6                  // the same in IPv6
-	markProbed                     // this member probes it for another one
-	markSpared                     // the last sweep has not reset it, because it relayed through this member
+	markAssumed    mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
+	markOwedReset                   // it has not answered the reset of the last sweep
+	markHurried                     // its NAT had closed between two keep-alives, when it was last invited
+	markPulseV6                     // the family of its last pulse
+	markBrisk                       // it has a pulse, and not that of lowBandwidthMode
+	markSlowed                      // it was told a long round trip, while this member stepped back
+	markCorrected                   // it has been told the true one since
+	markWatched                     // a check waits for its next pulse
+	markMeasured4                   // the handoff manager is measuring it in IPv4
+	markMeasured6                   // the same in IPv6
+	markProbed                      // this member probes it for another one
+	markSpared                      // the last sweep has not reset it, because it relayed through this member
+	markUnrecorded                  // the log did not have it at the last check
 )
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
@@ -496,7 +498,10 @@ func probe(slots []sessionSlot, h uint64, a vl1.Address) (sl *sessionSlot, found
 }
 
 // insert adds s, or returns the present session of the address. It returns nil if the table is full.
-func (t *sessionTable) insert(s *session) *session {
+func (t *sessionTable) insert(s *session) *session { return t.insertUpTo(s, t.max) }
+
+// insertUpTo is insert with another limit.
+func (t *sessionTable) insertUpTo(s *session, limit int64) *session {
 	h := hashAddress(s.id.Address)
 	sh := &t.shards[h%sessionShards]
 	sh.mu.Lock()
@@ -504,7 +509,7 @@ func (t *sessionTable) insert(s *session) *session {
 	if old := t.get(s.id.Address); old != nil {
 		return old
 	}
-	if t.count.Load() >= t.max {
+	if t.count.Load() >= limit {
 		return nil
 	}
 	slots := *sh.slots.Load()
@@ -573,6 +578,21 @@ func (t *sessionTable) each(shard int, f func(*session)) {
 		}
 		if s := slots[i].session.Load(); s != nil {
 			f(s)
+		}
+	}
+}
+
+// from yields all sessions, beginning at a place that a random number selects.
+func (t *sessionTable) from(random uint64) iter.Seq[*session] {
+	return func(yield func(*session) bool) {
+		for i := range uint64(sessionShards) {
+			slots := *t.shards[(random+i)%sessionShards].slots.Load()
+			for j := range uint64(len(slots)) {
+				s := slots[(random/sessionShards+j)%uint64(len(slots))].session.Load()
+				if s != nil && !yield(s) {
+					return
+				}
+			}
 		}
 	}
 }

@@ -27,12 +27,13 @@ const (
 
 func describeLimit(limit packetpath.Limit) limitText {
 	const fixed = "this limit has no setting"
+	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a member, or raise peers.max_sessions"
 	return map[packetpath.Limit]limitText{
 		packetpath.LimitNewIdentities:   {"too many new devices from", "raise limits.new_identity_rate and limits.new_identity_burst", false},
 		packetpath.LimitValidationQueue: {"too many new devices wait for validation, among them from", "raise limits.validation_workers or limits.validation_queue", false},
 		packetpath.LimitRekeys:          {"too many returning devices from", "raise limits.rekey_rate and limits.rekey_burst", false},
 		packetpath.LimitRekeyQueue:      {"too many returning devices wait for a session, among them from", "add CPUs, or raise udp.workers", false},
-		packetpath.LimitSessions:        {"no room for the sessions of devices from", "raise peers.max_sessions, or add a member", false},
+		packetpath.LimitSessions:        {"no room for the sessions of devices from", sessionsHint, false},
 		packetpath.LimitFragments:       {"too many fragments for the root from", fixed, true},
 		packetpath.LimitHellos:          {"too many HELLOs from", "raise limits.hello_rate", true},
 		packetpath.LimitWhois:           {"too many WHOIS requests from", "raise limits.whois_rate", true},

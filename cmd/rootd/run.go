@@ -128,6 +128,7 @@ func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.
 	log, processors := newLogger(cfg.Log, stderr), runtime.GOMAXPROCS(0)
 	for {
 		m := newMember(cfg, cluster.ThisMachine(), log)
+		limitHeap(m.platform.Memory)
 		m.process = process
 		shareSockets(m.platform, &process.Sockets)
 		m.spare = newSpare(cfg.ValidationWorkers())
@@ -355,7 +356,9 @@ func (m *member) wire() error {
 	m.reporter = steering.NewReporter(c.Log, c.ID(), c.Epoch, m.log)
 	o := packetpath.Options{
 		Member: c.ID(), Sockets: m.sockets, Identity: m.dir.Identity, View: c.View(), Sink: c.Incarnation, RoundTrips: m.reporter.OfferRoundTrips,
-		Groups: packetpath.NewGroupTable(packetpath.GroupLimits{PerPeer: cfg.Multicast.GroupsPerPeer}),
+		Groups: packetpath.NewGroupTable(packetpath.GroupLimits{
+			PerPeer: cfg.Multicast.GroupsPerPeer, Total: maxSubscriptions(m.platform.Memory),
+		}),
 		Limits: packetpath.Limits{
 			NewcomerRate: cfg.Limits.NewIdentityRate, NewcomerBurst: cfg.Limits.NewIdentityBurst,
 			RekeyRate: cfg.Limits.RekeyRate, RekeyBurst: cfg.Limits.RekeyBurst,
@@ -368,7 +371,7 @@ func (m *member) wire() error {
 			RelayFrom:      byteRate(cfg.Relay.SourceRate), RelayTo: byteRate(cfg.Relay.DestinationRate),
 			IntroductionInterval: cfg.Relay.IntroductionInterval, IntroductionRate: cfg.Relay.IntroductionRate,
 			IntroductionBurst: cfg.Relay.IntroductionBurst,
-			MaxSessions:       cfg.Peers.MaxSessions,
+			MaxSessions:       cfg.MaxSessions(m.platform.Memory),
 		},
 		Version: parseSoftwareVersion(build.Current().Version), KeepWarm: cfg.Peers.KeepWarm, AES: cfg.Crypto.AES, Start: m.serves,
 	}

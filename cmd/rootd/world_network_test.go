@@ -158,17 +158,23 @@ func (l *lan) joinAs(device *device) (*laptop, time.Duration) {
 	return l.joinWithOS(device, "")
 }
 
-// joinWithOS is joinAs for a device that names its system.
-func (l *lan) joinWithOS(device *device, os string) (*laptop, time.Duration) {
-	l.Helper()
-	d, h := &laptop{device: device, in: l.id, os: os}, device.at
+// startLaptop makes a device request the network from now on.
+func (l *lan) startLaptop(device *device, os string) *laptop {
+	d := &laptop{device: device, in: l.id, os: os}
 	d.mu.Lock()
 	d.joined = d
 	d.mu.Unlock()
 	l.laptops = append(l.laptops, d)
-	began := time.Now()
 	d.ask(askHello, nil)
 	l.ending.Go(func() { d.live(l.ctx) })
+	return d
+}
+
+// joinWithOS is joinAs for a device that names its system.
+func (l *lan) joinWithOS(device *device, os string) (*laptop, time.Duration) {
+	l.Helper()
+	began, h := time.Now(), device.at
+	d := l.startLaptop(device, os)
 	l.until("the network knows the device", 2*time.Minute, func() bool {
 		_, ok := h.running().cluster.View().State().Networks.Device(l.id, d.id.Address)
 		return ok

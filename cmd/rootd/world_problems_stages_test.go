@@ -50,11 +50,7 @@ func stages() map[*problem.Kind]stage {
 // caused is a stage in a healthy cluster with one network. cause returns the member that has the problem.
 func caused(members int, cause func(*lan) *host) stage {
 	return stage{run: func(t *testing.T, find func(*host)) {
-		inWorld(t, 1, members, nil, func(w *world) {
-			ctx, cancel := context.WithCancel(w.Context())
-			w.closers = append(w.closers, cancel)
-			find(cause(w.lan(ctx)))
-		})
+		inLAN(t, members, func(l *lan) { find(cause(l)) })
 	}}
 }
 
@@ -213,6 +209,10 @@ func endpointStages() map[*problem.Kind]stage {
 		problem.AddressLost:          injected(needsMachine),
 		problem.ListenAddressMissing: injected(needsMachine),
 		problem.CannotRelay:          withoutRelays(func(f *twoRoots) *world { return f.world }, problem.CannotRelay),
+		problem.DeviceTableFull: causedAlone(func(l *lan) {
+			l.join(l.hosts[0])
+			l.change(&fsm.Set{Key: "max_peers", Value: "1"})
+		}),
 		problem.LimitReached: causedInFleet(func(f *twoRoots) {
 			ctx, cancel := context.WithCancel(f.Context())
 			f.closers = append(f.closers, cancel)
@@ -408,6 +408,11 @@ func networkStages() map[*problem.Kind]stage {
 			l.must(err)
 			sealedForAnotherRoot.Identity, sealedForAnotherRoot.Sealed = hosted.Identity, sealed
 			l.change(sealedForAnotherRoot)
+		}),
+		problem.PublicNetworkFull: causedAlone(func(l *lan) {
+			l.join(l.hosts[0])
+			set(l, network.NetworkPublic, network.Network{Public: true})
+			l.change(&fsm.Set{Key: "max_public_devices", Value: "1"})
 		}),
 		problem.TakeoverFailing: causedAlone(func(l *lan) {
 			l.writeFile(filepath.Join(l.hosts[0].dir, netadmin.FileNetworks), []byte("damaged"))

@@ -113,6 +113,7 @@ type Cluster struct {
 	*Auditor
 	*Idempotency
 	*Locator
+	Capacity    *Capacity
 	Roots       *OtherRoots
 	Witnesses   *Witnesses
 	Consistency *ConsistencyChecker
@@ -332,11 +333,12 @@ func (c *Cluster) makeParts() {
 	c.Locator = &Locator{self: s, o: o.Places, members: c.Membership, reload: o.Platform.Reload, changed: func() { c.Proposer.Relocate() }}
 	c.Locator.open()
 	c.Proposer = replica.NewProposer(replica.ProposerOptions{View: s.view, Log: c.Replica, Logger: s.logger, Locator: c.Locator, Member: s.id})
+	c.Capacity = newCapacity(s, o.Platform.Memory, c.Proposer)
 	c.Incarnation.locator, c.Incarnation.next = c.Locator, c.Proposer
 	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost, repair: &c.repair}
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
 	c.Readmission.votes, c.voting = c.Votes, c.Votes
-	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation}
+	c.SettingsEditor = &SettingsEditor{self: s, incarnation: c.Incarnation, capacity: c.Capacity}
 	c.AccessEditor = &AccessEditor{self: s, incarnation: c.Incarnation}
 	c.Publisher = &Publisher{self: s, dir: o.Dir, members: c.Membership, incarnation: c.Incarnation}
 	c.JoinHandler = &JoinHandler{self: s, dir: o.Dir, network: c.Network, authority: c.Authority, prober: p, auditor: c.Auditor}
@@ -372,6 +374,7 @@ func (c *Cluster) makeParts() {
 	c.timekeeper.handleCalls()
 	c.detector.handleCalls()
 	c.Presence.handleCalls()
+	c.Capacity.handleCalls()
 	c.AccessEditor.handleCalls()
 }
 
@@ -472,6 +475,7 @@ func (c *Cluster) RunWithoutLink(ctx context.Context, answers admin.Source) erro
 	run(func(ctx context.Context) error { return n.follow(ctx, c.self, c.o.Dir) })
 	run(c.Presence.reportLoop)
 	run(c.Presence.saveLoop)
+	run(c.Capacity.run)
 	run(c.Incarnation.watch)
 	run(c.Calls.expulsion.run)
 	run(func(ctx context.Context) error {
@@ -547,7 +551,7 @@ func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.I
 			r.Collisions = append(r.Collisions, id.Address)
 		}
 	}
-	if free := st.Settings.MaxPeers - st.Peers; len(cs) > free {
+	if free := max(0, c.Capacity.PeerLimit(st)-st.Peers); len(cs) > free {
 		return nil, fmt.Errorf("%w: %d devices more than the setting max_peers allows (rootctl config set max_peers)", admin.ErrRefused, len(cs)-free)
 	}
 	r.Created = len(cs)

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/udp"
@@ -24,6 +26,7 @@ type Platform struct {
 	DialTCP     func(ctx context.Context, address string) (net.Conn, error)
 	ListenAdmin func(path string) (net.Listener, error)
 	Usage       func() Usage
+	Memory      uint64           // bytes that the process may use; 0: unknown
 	Now         func() time.Time // the machine's clock; nil: [time.Now]
 	// Reload returns a channel of reload requests (SIGHUP), and a function that stops them. May be nil.
 	Reload func() (<-chan os.Signal, func())
@@ -35,9 +38,19 @@ type Usage struct {
 	Resident uint64 // bytes of memory now; 0: the system does not report it
 }
 
+// availableMemory returns the memory of the machine, or the limit of the process's cgroup if that is lower. It is 0 if both are unknown.
+func availableMemory() uint64 {
+	machine, _ := memlimit.FromSystem() // 0 after an error
+	if limit, err := memlimit.FromCgroup(); err == nil && (machine == 0 || limit < machine) {
+		return limit
+	}
+	return machine
+}
+
 // ThisMachine returns the machine that the process runs on.
 func ThisMachine() *Platform {
 	return &Platform{
+		Memory: availableMemory(),
 		ListenUDP: func(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 			o.FreeBind = true // at boot, some addresses come later than rootd
 			return udp.Listen(addr, o)

@@ -31,6 +31,7 @@ func (c *Cluster) ListProblems() []problem.Problem {
 		halted, c.Consistency.ListProblems(), c.standingProblems(), link, c.setupProblems(),
 		c.Authority.ListProblems(c.View().Clock().Now()), unwritable,
 		c.repairProblems(), c.memberProblems(state), problem.TwoVoters.If("", twoVotersWarning(state)),
+		c.Capacity.listProblems(state),
 	)
 }
 

@@ -20,6 +20,7 @@ import (
 type SettingsEditor struct {
 	self
 	incarnation *Incarnation
+	capacity    *Capacity
 }
 
 var (
@@ -31,21 +32,23 @@ func (e *SettingsEditor) Settings(context.Context) ([]admin.Setting, error) {
 	if err := e.incarnation.CaughtUp("list settings"); err != nil {
 		return nil, err
 	}
-	settings := e.view.State().Settings
+	state := e.view.State()
 	var all []admin.Setting
 	for _, k := range fsm.SettingKeys() {
-		all = append(all, describeSetting(&settings, k))
+		all = append(all, e.describe(state, k))
 	}
-	for _, kv := range settings.Explicit() {
+	for _, kv := range state.Settings.Explicit() {
 		if k, _ := fsm.FindSetting(kv.Key); strings.HasPrefix(kv.Key, fsm.GeoPrefix) {
-			all = append(all, describeSetting(&settings, k))
+			all = append(all, e.describe(state, k))
 		}
 	}
 	slices.SortFunc(all, func(a, b admin.Setting) int { return strings.Compare(a.Key, b.Key) })
 	return all, nil
 }
 
-func describeSetting(settings *fsm.Settings, k fsm.SettingKey) admin.Setting {
+func (e *SettingsEditor) describe(state *fsm.State, k fsm.SettingKey) admin.Setting {
+	settings := &state.Settings
+	k.Default = cmp.Or(e.capacity.defaultOf(state, k.Key), k.Default)
 	v := settings.ExplicitValue(k.Key)
 	help := k.Help
 	if int(k.Level) > settings.FeatureLevel {
@@ -68,7 +71,7 @@ func (e *SettingsEditor) SetSetting(ctx context.Context, key, value string) (*ad
 	if err != nil {
 		return nil, err
 	}
-	return new(describeSetting(&r.After.Settings, k)), nil
+	return new(e.describe(r.After, k)), nil
 }
 
 // ChangeSettings implements [admin.SettingsEditor]. All settings are checked together before the log gets them, so the operator sees

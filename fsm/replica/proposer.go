@@ -30,11 +30,12 @@ import (
 //
 // Any goroutine may call Offer, Relocate and Metrics. The rest belongs to the goroutine of Run, which starts one goroutine for each entry.
 type Proposer struct {
-	opts  ProposerOptions
-	log   *slog.Logger
-	inbox inbox
-	moved chan struct{} // peers are to be located again
-	count proposerCounters
+	opts   ProposerOptions
+	log    *slog.Logger
+	inbox  inbox
+	moved  chan struct{} // peers are to be located again
+	count  proposerCounters
+	memory atomic.Uint64 // see [Proposer.SetMemory]
 
 	// The following belong to the goroutine of Run.
 	pending  map[vl1.Address]*fact    // to be proposed
@@ -107,6 +108,11 @@ func NewProposer(o ProposerOptions) *Proposer {
 	}
 }
 
+// SetMemory sets the memory of the smallest member, in bytes, from which the limit of peers follows. Any goroutine may call it.
+func (p *Proposer) SetMemory(bytes uint64) { p.memory.Store(bytes) }
+
+func (p *Proposer) peerLimit(st *fsm.State) int { return st.PeerLimit(p.memory.Load()) }
+
 // Offer takes the observations of one worker of the packet path. It never waits, and does not keep the slice.
 func (p *Proposer) Offer(seen []fsm.Observation) {
 	st := p.opts.View.State()
@@ -114,6 +120,7 @@ func (p *Proposer) Offer(seen []fsm.Observation) {
 	var rec table.Record
 	var c fsm.Change
 	var keep []offered
+	limit := p.peerLimit(st)
 	for i := range seen {
 		s := &seen[i]
 		a := s.Identity.Address
@@ -121,7 +128,7 @@ func (p *Proposer) Offer(seen []fsm.Observation) {
 			continue
 		}
 		f := factOf(s)
-		v := judge(st, &rec, st.Peer(a, &rec), a, &f, now, &c)
+		v := judge(st, limit, &rec, st.Peer(a, &rec), a, &f, now, &c)
 		p.count.verdicts[v].Add(1)
 		if v == change || v == keepAlive {
 			keep = append(keep, offered{a, f})
@@ -267,6 +274,7 @@ func (p *Proposer) batch() (fsm.Changes, map[vl1.Address]*fact) {
 	now := p.opts.View.Clock().Now().UnixMilli()
 	var cs fsm.Changes
 	facts := make(map[vl1.Address]*fact)
+	limit := p.peerLimit(st)
 	var rec table.Record
 	var c fsm.Change
 	for a, f := range p.pending {
@@ -278,7 +286,7 @@ func (p *Proposer) batch() (fsm.Changes, map[vl1.Address]*fact) {
 		}
 		delete(p.pending, a)
 		found := st.Peer(a, &rec)
-		v := judge(st, &rec, found, a, f, now, &c)
+		v := judge(st, limit, &rec, found, a, f, now, &c)
 		switch p.place(&rec, found, a, f, v, &c) {
 		case change:
 			cs = append(cs, c)
@@ -444,12 +452,12 @@ const (
 )
 
 // judge compares a fact with the record of its peer in the log, at a time in ms since 1970, and fills c with
-// what belongs in the log. It is a pure function.
-func judge(st *fsm.State, rec *table.Record, found bool, a vl1.Address, f *fact, now int64, c *fsm.Change) verdict {
+// what belongs in the log. limit is the most peers. It is a pure function.
+func judge(st *fsm.State, limit int, rec *table.Record, found bool, a vl1.Address, f *fact, now int64, c *fsm.Change) verdict {
 	switch {
 	case !found && !f.validated:
 		return unvalidated
-	case !found && st.Peers >= st.Settings.MaxPeers:
+	case !found && !st.HasRoomFor(a, limit):
 		return full
 	case found && rec.Key != f.key:
 		return collision
@@ -570,74 +578,6 @@ func (p *Proposer) Metrics() ProposerMetrics {
 		Dropped: c.dropped.Load(), Entries: c.entries.Load(), Failed: c.failed.Load(), Changes: c.changes.Load(), Expired: c.expired.Load(),
 		Located: c.located.Load(), Pending: int(c.pending.Load()),
 	}
-}
-
-const (
-	// expiryInterval is the time between two walks of the leader over all peers. A new leader also waits that long before its first walk:
-	// after a long outage, peers need time to come back.
-	expiryInterval = time.Hour
-	expirySlice    = 50_000                // peers that a walk reads before it pauses
-	expirePause    = 10 * time.Millisecond // between two slices
-)
-
-// expire walks over all peers at every interval while this member leads.
-func (p *Proposer) expire(ctx context.Context) {
-	led := time.Duration(0)
-	const step = time.Minute
-	for wait.For(ctx, step) {
-		if !p.opts.Log.IsLeader() {
-			led = 0
-			continue
-		}
-		if led += step; led < expiryInterval {
-			continue
-		}
-		led = 0
-		began := time.Now()
-		n, err := p.walk(ctx)
-		if err != nil && ctx.Err() == nil {
-			p.log.Warn("expiry walk ended early", "error", err, "expired", n)
-		} else if n > 0 {
-			p.log.Info("peers expired", "peers", n, "duration", time.Since(began))
-		}
-	}
-}
-
-// walk proposes the expiry of every peer that was not seen for too long, by the time in the log.
-func (p *Proposer) walk(ctx context.Context) (proposed int, err error) {
-	st := p.opts.View.State()
-	cutoff := st.Time/1000 - table.Epoch.Unix() - int64(st.Settings.PeerExpiry/time.Second)
-	if c := st.Cluster; c.Restored != 0 && st.Time-c.Restored < st.Settings.PeerExpiry.Milliseconds() {
-		return 0, nil // peers could not be seen before the restore
-	}
-	if cutoff <= 0 || st.AgesInflated(st.Settings.PeerExpiry) {
-		return 0, nil
-	}
-	var cursor uint64
-	var old []vl1.Address
-	for done := false; !done; {
-		cursor, done = st.Table().Scan(cursor, expirySlice, func(r *table.Record) {
-			if int64(r.LastSeen) < cutoff {
-				old = append(old, r.Address)
-			}
-		})
-		if len(old) >= fsm.MaxAddresses || done {
-			slices.Sort(old)
-			old = slices.Compact(old) // a growing table may show a peer twice
-			for chunk := range slices.Chunk(old, fsm.MaxAddresses) {
-				if err := proposeOnce(ctx, p.opts.Log, &fsm.Expire{Cutoff: uint32(cutoff), Addresses: chunk}); err != nil {
-					return proposed, err
-				}
-				proposed += len(chunk)
-				p.count.expired.Add(uint64(len(chunk)))
-			}
-			old = old[:0]
-		}
-		if !wait.For(ctx, expirePause) {
-			return proposed, ctx.Err()
-		}
-	}
-	return proposed, nil
 }
 
 const (

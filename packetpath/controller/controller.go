@@ -229,13 +229,14 @@ func (w *worker) request(ctx context.Context, q *packetpath.NetworkRequest) {
 	}
 	d, _ := nets.Device(q.Network, q.Device.Address)
 	now := w.date()
-	if nets.News(n, d, &q.Device, now) {
+	isFull := d == nil && w.isFull(state, n)
+	if !isFull && nets.News(n, d, &q.Device, now) {
 		w.note(n, d, q, wait.Millis())
 	}
 	seen := w.devices.asked(q, w.steady())
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
-	case d == nil && n.Public: // the log adds it shortly, and then its configuration is pushed
+	case d == nil && n.Public && !isFull: // the log adds it shortly, and then its configuration is pushed
 	case d == nil || !d.HasAccess(now) || d.HasKey && d.Key != q.Device.Key:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.rerouter.forRefusal(seen, &q.Request)
@@ -283,6 +284,11 @@ func (c *Controller) note(n *network.Entry, d *network.Device, q *packetpath.Net
 		}
 	}
 	atomic.AddUint64(&c.counters.Unlogged, 1)
+}
+
+// isFull reports whether a network is public, and admits no more devices by itself.
+func (c *Controller) isFull(state *fsm.State, n *network.Entry) bool {
+	return n.Public && c.cluster != nil && n.Devices >= c.cluster.Capacity.PublicDeviceLimit(state)
 }
 
 // admit reports whether an unknown device may cause a log write now.

@@ -43,6 +43,11 @@ var (
 		Page: "steering.md#when-one-path-breaks", Local: true,
 		PartOf: []*Kind{NoLeader},
 	})
+	DeviceTableFull = declare(Kind{
+		Code: "device-table-full", Severity: Warning, Title: "The table of devices is nearly full",
+		Fix:  "Close the root to strangers with rootctl access set networks, add memory, or raise max_peers.",
+		Page: "scaling.md#limits-of-a-small-server", Fields: StatusNotices | MembersNotices,
+	})
 	LimitReached = declare(Kind{
 		Code: "limit-reached", Severity: Warning, Title: "A limit refuses traffic",
 		Fix:  "If the sources are your own devices, raise the limit.",

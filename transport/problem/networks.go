@@ -17,6 +17,11 @@ var (
 		Fix:  "Add a pool inside a route, or forget devices that are gone.",
 		Page: "networks.md#addresses-routes-dns", Fields: StatusProblems | MembersNotices,
 	})
+	PublicNetworkFull = declare(Kind{
+		Code: "public-network-full", Severity: Warning, Title: "A public network admits no more devices",
+		Fix:  "Forget devices that are gone, make the network private, or raise max_public_devices.",
+		Page: "scaling.md#limits-of-a-small-server", Fields: StatusNotices | MembersNotices,
+	})
 	ServiceWithoutRoute = declare(Kind{
 		Code: "service-without-route", Severity: Warning, Title: "No route covers the address of a service",
 		Fix:  "Add the route, or give the service another address.",
