@@ -45,6 +45,7 @@ var mergedPages = map[string]string{
 var internalNames = map[string]string{
 	"networks": "networks-internals",
 	"steering": "steering-internals",
+	"upstream": "upstream-internals",
 }
 
 // pages returns the pages for operators, and then those on internals.
