@@ -20,7 +20,8 @@ type Delta struct {
 	Index         uint64
 	Time          int64 // ms since 1970
 	Before, After Mark
-	// Routine is true if no person has made the change: devices have begun or ceased to wait, or revocations have expired.
+	// Routine is true if no person has made the change: devices have begun or ceased to wait, have come or gone, or
+	// revocations have expired.
 	Routine bool
 
 	hasRecords bool // the body begins with changes of records
@@ -94,11 +95,26 @@ func (s *State) DeltaTo(next *State) Delta {
 	w := wire{b: make([]byte, 0, len(c.networks)+384), put: true}
 	c.wire(&w, len(c.records) > 0)
 	before, after := s.decisions(), next.decisions()
+	sameDecisions := bytes.Equal(s.withRoutineRecords(next, c.records).decisions(), after)
 	return Delta{
 		Index: next.Index, Time: next.Time, Before: s.markWith(before), After: next.markWith(after),
-		Routine:    bytes.Equal(before, after) && bytes.Equal(s.networkContents(), next.networkContents()),
+		Routine:    sameDecisions && bytes.Equal(s.networkContents(), next.networkContents()),
 		hasRecords: len(c.records) > 0, body: w.b,
 	}
+}
+
+// withRoutineRecords returns the state with the records of the next one if their changes only say when devices were last seen. Otherwise it
+// returns the state as it is.
+func (s *State) withRoutineRecords(next *State, changes []record.Record) *State {
+	isDecision := func(r record.Record) bool {
+		return r.Collection != record.LastSeen && r.Collection != record.LastSeenLedger
+	}
+	if slices.ContainsFunc(changes, isDecision) {
+		return s
+	}
+	same := *s
+	same.Records = next.Records
+	return &same
 }
 
 // changedRules returns the rules that turn one list into another. All lists are ascending by address.

@@ -46,6 +46,7 @@ type NetworkRequest struct {
 	vl2.Request
 	Device vl1.Identity
 	Source netip.Addr // where it came from
+	Direct bool       // nothing has relayed it, so Source is the address of the device
 	// Controller is the address that it was sent to: the root's, or that of a hosted identity.
 	Controller vl1.Address
 
@@ -86,6 +87,7 @@ func (w *worker) ask(p vl1.Packet, q *NetworkRequest) {
 	}
 	q.Metadata = nil // it is in the packet's memory
 	q.Source, q.id, q.budget = q.from.addr.Addr(), p.ID(), w.takeBudget()
+	q.Direct = p.Hops() == 0
 	w.root.controller.Asked(q)
 }
 

@@ -60,6 +60,7 @@ func operationMetrics(all *metrics) {
 	add("pages_guesses_total", counter, "Requests to the portal with a wrong code, link or token.", nil, func(m *member) []sample {
 		return one(float64(m.portal.Load().Guesses.Load()))
 	})
+	deviceMetrics(all)
 	webhookMetrics(all)
 	problemMetrics(all)
 }

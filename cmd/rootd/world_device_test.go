@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/transport/udp"
@@ -28,6 +29,8 @@ type device struct {
 	minor      uint8          // of the version that it reports
 	parts      *vl1.Assembler // guarded by mu
 	hasStandby bool           // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
+
+	unplugged atomic.Bool // it sends nothing
 
 	mu     sync.Mutex // guards the following
 	out    udp.Sender
@@ -213,10 +216,15 @@ func (d *device) send(p vl1.Packet, s vl1.Suite) {
 
 func (d *device) sendTo(to netip.AddrPort, p vl1.Packet) {
 	vl1.Armor(p, &d.key, vl1.SuiteSalsa)
-	_, _ = d.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}})
+	if !d.unplugged.Load() {
+		_, _ = d.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}})
+	}
 }
 
 func (d *device) raw(b []byte) {
+	if d.unplugged.Load() {
+		return
+	}
 	_, _ = d.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: d.root}})
 }
 

@@ -446,6 +446,9 @@ func networkStages() map[*problem.Kind]stage {
 			clone.mu.Unlock()
 			l.joinAs(clone)
 		}),
+		problem.DeviceOffline: causedAlone(func(l *lan) {
+			l.joinWatched(l.hosts[0], network.MinWatch).unplugged.Store(true)
+		}),
 		problem.GatewayDown: causedAlone(func(l *lan) {
 			o := l.office()
 			o.plug(o.pi1, false)

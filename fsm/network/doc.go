@@ -11,6 +11,7 @@
 //	command.go      the payloads of log entries
 //	fields.go       the fields of records, in log entries and snapshots, with their feature levels
 //	wire.go         the encoding of values
+//	watch.go        which devices are reported when they are offline
 //	extra.go        fields that other programs store
 //	downgrade.go    changes for a cluster that still uses feature level 3
 //	persist.go      snapshots, and the sum for the state hash

@@ -71,6 +71,8 @@ const (
 	NetworkPolicyLevel
 	NetworkRetiredTags
 	_ // the number of PublicBy, which only the log sets
+	_ // the same for Hops
+	NetworkWatches
 )
 
 // Fields of a device that operators set.
@@ -94,6 +96,9 @@ const (
 	DeviceOwner
 	DeviceAccount
 	DeviceGrants // replaces the grants, and with them all that is their sum
+	_            // the number of AuthorizedBy, which only the log sets
+	DeviceNote
+	DeviceWatch
 )
 
 // firstInstruction is the number of the first field that appears only in changes. Such fields let the state machine make the decisions
@@ -217,6 +222,7 @@ var networkFields = []field[Network]{
 	},
 	{0, AuthorsLevel, func(w *wire, n *Network) { w.text(&n.PublicBy) }, hiddenNetworkField},
 	{0, NextHopLevel, func(w *wire, n *Network) { list(w, &n.Hops, (*wire).hop) }, hiddenNetworkField},
+	{NetworkWatches, InventoryLevel, func(w *wire, n *Network) { list(w, &n.Watches, (*wire).watch) }, shownAs("watches", watchesText)},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{
@@ -286,6 +292,11 @@ var deviceFields = []field[Device]{
 	{
 		0, GrantsLevel, func(w *wire, d *Device) { w.text(&d.AuthorizedBy) },
 		shownAs(FieldAuthorizedBy, func(d *Device) string { return d.AuthorizedBy }),
+	},
+	{DeviceNote, InventoryLevel, func(w *wire, d *Device) { w.text(&d.Note) }, shownAs("note", func(d *Device) string { return d.Note })},
+	{
+		DeviceWatch, InventoryLevel, func(w *wire, d *Device) { number(w, &d.WatchSeconds) },
+		shownAs("watch", func(d *Device) string { return watchTimeText(d.WatchSeconds) }),
 	},
 }
 

@@ -68,6 +68,7 @@ type Network struct {
 	PolicyLevel                           uint16        // the feature level whose grammar and rules the policy has; 0: [PolicyLevel]
 	RetiredTags                           []Tag         // ascending by ID; removed tags and values, whose numbers no other one may get
 	Tests                                 []string      // who must reach whom, and who must not; package netadmin runs them
+	Watches                               []Watch
 	Services                              []Service
 	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
 	Records                               []string      // additional DNS records, as in a zone file
@@ -199,7 +200,7 @@ func (n *Network) check() error {
 	if err := cmp.Or(n.checkRelays(), n.checkServices(), n.checkGatewayRoutes()); err != nil {
 		return err
 	}
-	if err := cmp.Or(n.checkTests(), n.checkPolicy()); err != nil {
+	if err := cmp.Or(n.checkTests(), n.checkPolicy(), n.checkWatches()); err != nil {
 		return err
 	}
 	return n.checkRules()
@@ -303,6 +304,9 @@ type Device struct {
 	// Grants are the reasons for its rights, the oldest first: Authorized, Until, Ephemeral, Tags, Capabilities and Bridge are their sum.
 	// The first is [SetByHand]. A device has none until an invitation or a sign-in lets it in: see [Device.Reasons].
 	Grants []Grant
+
+	Note         string // for operators
+	WatchSeconds uint32 // it is reported when it has been offline for so long; 0: see [Network.WatchOf]
 }
 
 // maxDeviceAddresses leaves room for the two that are computed.
@@ -329,5 +333,8 @@ func (d *Device) check() error {
 	case len(d.Extra) > maxExtra:
 		return fmt.Errorf("%w device %s: fields of other programs have %d bytes, at most %d", ErrInvalid, d.Address, len(d.Extra), maxExtra)
 	}
-	return cmp.Or(checkText("name of device "+d.Address.String(), d.Name, maxText), checkText("owner", d.Owner, maxOwner))
+	return cmp.Or(
+		checkText("name of device "+d.Address.String(), d.Name, maxText), checkText("owner", d.Owner, maxOwner),
+		checkText("note", d.Note, maxNote), d.checkWatch(),
+	)
 }

@@ -23,6 +23,12 @@ const Gateways = "gateways"
 // HopUsers is the collection with the devices whose routes lead to virtual next hops.
 const HopUsers = "hop-users"
 
+// The collections that say when devices were last seen. Package lastseen defines their values.
+const (
+	LastSeen       = "last-seen"
+	LastSeenLedger = "last-seen.ledger"
+)
+
 // Record is one row of the table. It is immutable once it is in a [Set].
 type Record struct {
 	Collection string

@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +27,8 @@ type device struct {
 	anySystem atomic.Bool   // its client is too old to name its system
 	removal   atomic.Uint32 // a [gateway.Removal]
 
+	origin atomic.Pointer[deviceOrigin] // nil: unknown
+
 	hopSupport atomic.Uint32 // a [hopSupport]
 
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
@@ -38,6 +42,39 @@ type device struct {
 	routes       atomic.Pointer[routeState] // nil: unknown
 	unknownSince atomic.Int64               // ms, in steady time: since when this member has had it without knowing its routes; 0: not noted
 	confirmed    atomic.Uint64              // serial of the last push that it has confirmed: see [deliveries]
+}
+
+// deviceOrigin is where a device is, and what it runs. A zero field is unknown.
+type deviceOrigin struct {
+	from   netip.Addr
+	system string
+}
+
+// maxSystem is the length of the longest name of a system that is kept, in bytes.
+const maxSystem = 32
+
+// noteOrigin records what is known of the origin of a device, and keeps the rest.
+func (d *device) noteOrigin(from netip.Addr, system string) {
+	var old deviceOrigin
+	if known := d.origin.Load(); known != nil {
+		old = *known
+	}
+	isOdd := func(r rune) bool { return r <= ' ' || r > '~' }
+	if len(system) > maxSystem || strings.ContainsFunc(system, isOdd) { // the device can send any text
+		system = ""
+	}
+	if next := (deviceOrigin{cmp.Or(from.Unmap().WithZone(""), old.from), cmp.Or(system, old.system)}); next != old {
+		d.origin.Store(&deviceOrigin{next.from, strings.Clone(next.system)})
+	}
+}
+
+// observation returns the last request of a device, in steady time.
+func (d *device) observation() netadmin.Observation {
+	o := netadmin.Observation{Asked: d.asked.Load(), Version: d.version.Load()}
+	if origin := d.origin.Load(); origin != nil {
+		o.From, o.System = origin.from, origin.system
+	}
+	return o
 }
 
 // issue returns t, or a later time if t is not after the last issue time.
@@ -138,6 +175,11 @@ func (t *deviceTable) find(k deviceKey) *device {
 // asked records a request.
 func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d := t.get(deviceKey{q.Network, q.Device.Address})
+	var from netip.Addr
+	if q.Direct {
+		from = q.Source
+	}
+	d.noteOrigin(from, q.System)
 	d.asked.Store(now)
 	d.calls.Store(0)
 	d.version.Store(uint64(q.Major)<<32 | uint64(q.Minor)<<16 | uint64(q.Patch))

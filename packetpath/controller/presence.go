@@ -3,10 +3,8 @@ package controller
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"net/netip"
 	"slices"
 	"sync"
@@ -39,7 +37,11 @@ type presence struct {
 }
 
 func (p *presence) handleCalls(calls *cluster.Calls) {
-	callSeen.Handle(calls, func(_ context.Context, _ pki.Peer, question string) ([]byte, error) { return p.seenHere(question) })
+	for _, format := range []seenFormat{briefSeen, detailedSeen} {
+		format.call.Handle(calls, func(_ context.Context, _ pki.Peer, question string) ([]byte, error) {
+			return p.seenHere(question, format)
+		})
+	}
 	callRuns.Handle(calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return p.runsHere(ctx, a), nil })
 }
 
@@ -52,21 +54,10 @@ func (p *presence) Foreign(a vl1.Address) *admin.UpstreamDevice {
 	return p.upstream(a)
 }
 
-// callSeen returns the devices that send requests to a member. The question is "NETWORK FIRST LAST": a network (0: all) and a range of
-// addresses. The answer has for each device: address (5), time of the last request in ms of steady time (8),
-// version (8), round trip in ms (2).
-const callSeen cluster.Call[string, []byte] = "devices/1"
+// seenWithin is how long to wait for another member's answer.
+const seenWithin = time.Second
 
-const (
-	seenSize = vl1.AddressLen + 18
-	// maxSeen is how many devices fit into an answer of 1 MiB. Callers split the address range into parts of about wantSeen devices.
-	maxSeen  = 1 << 20 / seenSize
-	wantSeen = 32_000
-	// seenWithin is how long to wait for another member's answer.
-	seenWithin = time.Second
-)
-
-func (p *presence) seenHere(question string) (b []byte, err error) {
+func (p *presence) seenHere(question string, format seenFormat) (b []byte, err error) {
 	var id, from, to string
 	if _, err := fmt.Sscan(question, &id, &from, &to); err != nil {
 		return nil, fmt.Errorf("%q does not name a network and two addresses: %w", question, err)
@@ -83,8 +74,8 @@ func (p *presence) seenHere(question string) (b []byte, err error) {
 	}
 	all := netadmin.Observations{}
 	add := func(a vl1.Address, d *device) {
-		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].Asked && len(all) < maxSeen {
-			all[a] = netadmin.Observation{Asked: asked, Version: d.version.Load()}
+		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].Asked && len(all) < format.most() {
+			all[a] = d.observation()
 		}
 	}
 	for _, n := range among {
@@ -111,9 +102,7 @@ func (p *presence) seenHere(question string) (b []byte, err error) {
 				}
 			}
 		}
-		b = binary.BigEndian.AppendUint64(a.Append(b), uint64(s.Asked))
-		b = binary.BigEndian.AppendUint64(b, s.Version)
-		b = binary.BigEndian.AppendUint16(b, uint16(min(s.RoundTrip.Milliseconds(), math.MaxUint16)))
+		b = format.append(b, a, s)
 	}
 	return b, nil
 }
@@ -133,21 +122,21 @@ func (p *presence) seenBy(
 	var missing atomic.Bool
 	dateOffset := p.view.State().Offsets.Date
 	var mu sync.Mutex // guards all
+	format := detailedSeen
+	if p.view.State().Feature() < network.InventoryLevel {
+		format = briefSeen
+	}
 	add := func(member string, b []byte) {
 		mu.Lock()
 		defer mu.Unlock()
-		for ; len(b) >= seenSize; b = b[seenSize:] {
-			asked, version, ms := binary.BigEndian.Uint64(b[5:]), binary.BigEndian.Uint64(b[13:]), binary.BigEndian.Uint16(b[21:])
-			s := netadmin.Observation{Asked: int64(asked) + dateOffset, Version: version, Member: member}
-			s.RoundTrip = time.Duration(ms) * time.Millisecond
-			if a := vl1.AddressFrom(b); s.Asked > all[a].Asked {
-				all[a] = s
-			}
+		for a, s := range format.decode(b) {
+			s.Asked, s.Member = s.Asked+dateOffset, member
+			all[a] = all[a].Merge(s)
 		}
 	}
 	parts := vl1.Address(1)
 	if first != last {
-		parts += vl1.Address(n.Devices / wantSeen) // addresses are spread evenly
+		parts += vl1.Address(n.Devices / format.usual()) // addresses are spread evenly
 	}
 	var questions []string
 	for part := (last-first)/parts + 1; first <= last; first += part {
@@ -165,7 +154,7 @@ func (p *presence) seenBy(
 			add(member, b)
 		}
 	}
-	here := func(_ context.Context, q string) ([]byte, error) { return p.seenHere(q) }
+	here := func(_ context.Context, q string) ([]byte, error) { return p.seenHere(q, format) }
 	if p.cluster == nil {
 		ask("", here)
 		return all, true
@@ -183,7 +172,7 @@ func (p *presence) seenBy(
 		}
 		wg.Go(func() {
 			ask(m.Name, func(ctx context.Context, q string) ([]byte, error) {
-				return callSeen.Ask(ctx, p.cluster.Calls, m.ID, q)
+				return format.call.Ask(ctx, p.cluster.Calls, m.ID, q)
 			})
 		})
 	}
@@ -215,10 +204,11 @@ func (p *presence) seenWithoutAsking(id vl2.NetworkID, a vl1.Address) (_ netadmi
 	switch {
 	case p.cluster == nil:
 		return nil, false
-	case d == nil:
+	case d == nil, d.asked.Load() == 0:
 		return nil, !hasCome
 	}
-	here := netadmin.Observation{Asked: d.asked.Load() + p.view.State().Offsets.Date, Version: d.version.Load(), Member: p.cluster.Name()}
+	here := d.observation()
+	here.Asked, here.Member = here.Asked+p.view.State().Offsets.Date, p.cluster.Name()
 	return netadmin.Observations{a: here}, member == p.cluster.ID() && here.IsOnline(p.date())
 }
 

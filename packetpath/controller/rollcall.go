@@ -120,6 +120,11 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	seen.in.Store(record.Authorized)
 	if peer, ok := c.root.Load().Peer(record.Address); ok {
 		seen.version.Store(uint64(peer.Major)<<32 | uint64(peer.Minor)<<16 | uint64(peer.Revision))
+		for _, path := range peer.Paths {
+			if path.Preferred && seen.origin.Load() == nil { // a request shows better which path the device uses
+				seen.noteOrigin(path.Endpoint.Addr(), "")
+			}
+		}
 	}
 	if !record.Authorized {
 		return

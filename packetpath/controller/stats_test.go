@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"maps"
+	"net/netip"
 	"testing"
 	"time"
 
@@ -31,15 +33,41 @@ func TestStats(t *testing.T) {
 	}
 }
 
-// maxSeen devices must fit into an answer to another member.
+// The devices of a question must fit into an answer to another member.
 func TestMostSeenFitIntoAnAnswer(t *testing.T) {
 	c := lone(t, new(time.Duration))
 	for i := range 50_000 {
 		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, 1)
 	}
-	b, err := c.presence.seenHere("0000000000000001 0000000000 ffffffffff")
-	if err != nil || len(b) > 1<<20 || len(b) < wantSeen*seenSize {
-		t.Errorf("%d bytes, error %v", len(b), err)
+	for _, format := range []seenFormat{briefSeen, detailedSeen} {
+		b, err := c.presence.seenHere("0000000000000001 0000000000 ffffffffff", format)
+		if err != nil || len(b) > 1<<20 || len(b) < format.usual()*format.size {
+			t.Errorf("%s: %d bytes, error %v", format.call, len(b), err)
+		}
+	}
+}
+
+func TestMembersReportTheOriginOfADevice(t *testing.T) {
+	c := lone(t, new(time.Duration))
+	home, relay := netip.MustParseAddr("203.0.113.7"), netip.MustParseAddr("198.51.100.1")
+	for i, step := range []struct {
+		source       netip.Addr
+		direct       bool
+		system       string
+		wantFrom     netip.Addr
+		wantedSystem string
+	}{
+		{relay, false, "", netip.Addr{}, ""},
+		{home, true, "linux/x86_64", home, "linux/x86_64"},
+		{relay, false, "\x1b[2J", home, "linux/x86_64"},
+	} {
+		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1, System: step.system}, Source: step.source, Direct: step.direct}
+		q.Device.Address = 7
+		c.devices.asked(q, 1)
+		seen, _ := c.presence.seenHere("0000000000000001 0000000007 0000000007", detailedSeen)
+		if got := maps.Collect(detailedSeen.decode(seen))[7]; got.From != step.wantFrom || got.System != step.wantedSystem {
+			t.Errorf("after request %d: %+v", i, got)
+		}
 	}
 }

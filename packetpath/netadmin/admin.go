@@ -3,10 +3,13 @@ package netadmin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -49,12 +52,13 @@ func (svc *Service) Devices(ctx context.Context, id vl2.NetworkID, prefix string
 	if !ok {
 		return NotFound(id)
 	}
-	seen := svc.seen(ctx, n, first, last)
+	seen, complete := svc.presence.Seen(ctx, n, first, last)
 	for d := range nets.DevicesFrom(id, first) {
 		if d.Address > last || ctx.Err() != nil {
 			break
 		}
 		a := svc.DescribeDevice(n, d, seen)
+		a.MaybeOnline = !complete && !a.Online
 		if first == last {
 			a.Grants = describeGrants(d)
 		}
@@ -72,16 +76,53 @@ func (svc *Service) DescribeDevice(n *network.Entry, d *network.Device, seen Obs
 	if svc.names != nil {
 		a.DNSName = svc.names.Name(d.Network, d.Address)
 	}
-	if s, ok := seen[d.Address]; ok {
-		a.Seen, a.Online, a.Member = time.UnixMilli(s.Asked).UTC(), s.IsOnline(svc.date()), s.Member
-		if s.Version != 0 { // a device that has only answered a roll call may not have reported it
-			a.Version = fmt.Sprintf("%d.%d.%d", s.Version>>32, s.Version>>16&0xffff, s.Version&0xffff)
-		}
-	}
+	state, last := svc.view.State(), seen[d.Address]
+	svc.describePresence(&a, state, n, d, last)
 	if svc.moves != nil && d.Authorized {
-		a.Move = svc.moves(svc.view.State(), d.Network, d.Address, a.Seen)
+		a.Move = svc.moves(state, d.Network, d.Address, timeOf(last.Asked))
 	}
 	return a
+}
+
+// describePresence adds when and where a device was last seen: by its last request that a member remembers, or else by the log.
+func (svc *Service) describePresence(a *admin.Device, state *fsm.State, n *network.Entry, d *network.Device, last Observation) {
+	now, ledger, tracked := svc.date(), svc.readLedger(state), trackedDevice(state, n, d, last)
+	a.Online, a.Member = last.IsOnline(now), last.Member
+	a.Seen = timeOf(max(last.Asked, d.Seen, ledger.LastSeen(tracked.Logged)))
+	details := tracked.Last.Or(tracked.Logged.Details)
+	if last.Asked < tracked.Logged.At { // the member that had the later request is gone
+		details = tracked.Logged.Or(tracked.Last.Details)
+	}
+	a.System, a.PublicIP = details.System, details.From
+	if v := details.Version; v != 0 { // a device that has only answered a roll call may not have reported it
+		a.Version = fmt.Sprintf("%d.%d.%d", v>>32, v>>16&0xffff, v&0xffff)
+	}
+	if isRemembered(d) {
+		a.OfflineSeconds = uint32(ledger.Silence(&tracked, now) / 1000)
+	}
+	a.Alert = tracked.Logged.Alert && tracked.Watch > 0 && !a.Online
+}
+
+// decodedLedger saves a list from decoding the ledger again for each device.
+type decodedLedger struct {
+	version record.Version
+	lastseen.Ledger
+}
+
+func (svc *Service) readLedger(state *fsm.State) *lastseen.Ledger {
+	version := state.Records.Get(record.LastSeenLedger, "").Version()
+	decoded := svc.ledger.Load()
+	if decoded == nil || decoded.version != version {
+		decoded = &decodedLedger{version, lastseen.ReadLedger(state.Records)}
+		svc.ledger.Store(decoded)
+	}
+	return &decoded.Ledger
+}
+
+// isGateway reports whether a route leads through a device, by its name or by one of its addresses.
+func isGateway(n *network.Network, d *network.Device) bool {
+	leadsThrough := func(r vl2.Route) bool { return r.Via.IsValid() && slices.Contains(d.Addresses, r.Via) }
+	return n.HasGateway(d.Address) || slices.ContainsFunc(n.Routes, leadsThrough)
 }
 
 // describeLoggedDevice converts what the log has of a device. All members come to the same result.
@@ -90,6 +131,7 @@ func describeLoggedDevice(n *network.Entry, d *network.Device) admin.Device {
 		Address: d.Address, Created: time.UnixMilli(d.Created).UTC(), Revision: d.Revision, Waiting: d.Pending(),
 		NotKeptOut: n.Public && !d.Authorized, Prepared: d.Prepared(),
 		Groups: d.Groups(), Lapsed: d.Lapsed, Ephemeral: d.Ephemeral, Owner: d.Owner,
+		WatchedSeconds: wholeSeconds(n.WatchOf(d)), Gateway: isGateway(n.Network, d),
 		DeviceSettings: describeDeviceSettings(d),
 	}
 	if d.Authorized {

@@ -24,6 +24,7 @@ type Admission struct {
 	For       time.Duration // 0: without an end
 	Ephemeral bool
 	Owner     string // "": it keeps the one that it has
+	Note      string // unless the device has one; it needs [network.InventoryLevel]
 
 	// The following need [network.GrantsLevel]. Without a Kind, the terms replace the settings of the device, and are not a grant.
 	Kind         network.GrantKind
@@ -54,6 +55,9 @@ func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.
 	change.To = *d.WithGrants(append(a.keptGrants(d, now), grant))
 	if a.Owner != "" {
 		change.To.Owner, change.To.Account = a.Owner, a.Account
+	}
+	if a.Note != "" && d.Note == "" && state.Feature() >= network.InventoryLevel {
+		change.Set, change.To.Note = change.Set|network.DeviceNote, a.Note
 	}
 	if n, ok := state.Networks.Network(d.Network); ok && d.Name == "" {
 		change.To.Name, _ = a.FreeName(state.Networks, n.Network)

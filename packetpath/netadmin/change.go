@@ -167,6 +167,9 @@ func (svc *Service) creation(change *admin.Change, id vl2.NetworkID) (*fsm.Netwo
 	if len(q.To.GatewayRoutes) == 0 {
 		q.Set &^= network.NetworkGatewayRoutes // it needs feature level 5
 	}
+	if len(q.To.Watches) == 0 {
+		q.Set &^= network.NetworkWatches // it needs feature level 6
+	}
 	q.Op, q.To.ID = network.NetworkCreate, id
 	n := &network.Network{ID: id}
 	if err := svc.settlePolicy(n, q); err != nil {
@@ -285,6 +288,12 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 	}
 	if len(n.GatewayRoutes)+len(q.To.GatewayRoutes) == 0 {
 		q.Set &^= network.NetworkGatewayRoutes // it needs feature level 5
+	}
+	if len(n.Watches)+len(q.To.Watches) == 0 {
+		q.Set &^= network.NetworkWatches // it needs feature level 6
+	}
+	if q.Set&network.NetworkWatches == 0 {
+		basis &^= network.NetworkWatches
 	}
 	if len(n.Tests)+len(q.To.Tests) == 0 {
 		q.Set &^= network.NetworkTests // it needs feature level 4

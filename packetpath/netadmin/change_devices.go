@@ -52,7 +52,12 @@ func (svc *Service) describeChanged(o *outcome, q *admin.DeviceChanges, seen Obs
 func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin.DeviceChanges, from origin) (*outcome, error) {
 	const what = "change devices"
 	var read map[vl1.Address]uint64 // the revisions of the devices whose lists the plan has read
+	devices, owners := splitOwners(q.Devices)
+	var planned *fsm.State
 	outdated := func(r fsm.Response) bool {
+		if len(owners) > 0 && isOvertaken(r, planned) {
+			return true
+		}
 		now := svc.view.State().Networks
 		for a, revision := range read {
 			if now.DeviceOrEmpty(q.Network, a).Revision != revision {
@@ -63,7 +68,8 @@ func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin
 	}
 	r, err := decide(ctx, what, func(state *fsm.State) ([]fsm.Command, error) {
 		var whole []admin.DeviceChange
-		whole, read = devicesWithWholeLists(state.Networks, q)
+		planned = state
+		whole, read = devicesWithWholeLists(state.Networks, &admin.DeviceChanges{Network: q.Network, Devices: devices})
 		changes, waiting, err := logDevices(q.Network, whole)
 		if err != nil {
 			return nil, err
@@ -78,6 +84,7 @@ func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin
 		for i := range changes {
 			change := &changes[i]
 			addRevocation(change, from)
+			omitUnusedFields(state, change)
 			if !change.Forget && change.Set&network.DeviceAuthorized == 0 {
 				change.Set |= network.DeviceKeepAccess
 			}
@@ -85,7 +92,7 @@ func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin
 				change.Set, change.To.Revision = change.Set|network.DeviceRevision, revision
 			}
 		}
-		return deviceCommands(changes, waiting), nil
+		return svc.withOwners(ctx, state, deviceCommands(changes, waiting), q.Network, owners)
 	}, outdated)
 	if errors.Is(r.Err, network.ErrPublic) {
 		hint := fmt.Sprintf("make it private first: rootctl network set %s --public=false", q.Network)

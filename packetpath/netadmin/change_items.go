@@ -88,6 +88,13 @@ func withWholeLists(n *network.Network, change *admin.Change) (*admin.Change, ne
 		c.Pools = edited(c.Pools, add.Pools, remove.Pools, equal)
 		c.Mark(&c.Pools)
 	}
+	if len(add.Watches)+len(remove.Watches) > 0 {
+		if !slices.Contains(c.Set, "watches") {
+			c.Watches, read = watchesFromLog(n), read|network.NetworkWatches
+		}
+		c.Watches = edited(c.Watches, add.Watches, slices.Concat(add.Watches, remove.Watches), sameWatchedTag)
+		c.Mark(&c.Watches)
+	}
 	if newDomain := slices.Contains(change.Set, setDNSDomain); newDomain || len(add.DNSServers)+len(remove.DNSServers) > 0 {
 		if !slices.Contains(c.Set, "dns") {
 			c.DNS.Servers, read = n.DNSServers, read|network.NetworkDNS
@@ -126,6 +133,9 @@ func reviewRemovals(effects []admin.Effect, old *network.Network, change *admin.
 	}
 	for _, p := range absent(poolsFromLog(old), remove.Pools, equal) {
 		effects = append(effects, notThere("the network", "pool", p))
+	}
+	for _, w := range absent(watchesFromLog(old), remove.Watches, sameWatchedTag) {
+		effects = append(effects, notThere("the network", "watch of tag", tagNamesOf(old).TagText(w.Tag)))
 	}
 	for _, ip := range absent(old.DNSServers, remove.DNSServers, equal) {
 		effects = append(effects, notThere("the network", "DNS server", ip))

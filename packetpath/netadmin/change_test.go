@@ -44,7 +44,7 @@ func createHome(t *testing.T, c *Service, public bool) *admin.Network {
 // TestEverySettingRoundTrips fails for a field of [admin.NetworkSettings] that has no row in networkSettings, or no value here.
 func TestEverySettingRoundTrips(t *testing.T) {
 	c, _ := newAdminAPI(t)
-	raiseLevel(t, c)
+	allowRanges(t, c)
 	change := &admin.Change{NetworkSettings: admin.NetworkSettings{
 		Name: "home", Public: true, Broadcast: true, MTU: 1400, MulticastLimit: 7,
 		Assign: admin.Assign{IPv4: true, IPv6: true, RFC4193: true, SixPlane: true},
@@ -64,6 +64,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
 		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
+		Watches: []admin.TagWatch{{Tag: admin.DeviceTag{ID: 1, Value: 2}, Seconds: 600}},
 	}}
 	for field, value := range reflect.ValueOf(&change.NetworkSettings).Elem().Fields() {
 		if field.Name == "Policy" {

@@ -3,6 +3,7 @@ package netadmin
 import (
 	"net/netip"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -29,6 +30,8 @@ var plainDeviceSettings = []deviceSetting{
 	copied(network.DeviceNoAutoAssign, func(a deviceInAPI, d deviceInLog) (*bool, *bool) { return &a.NoAutoAssign, &d.NoAutoAssign }),
 	copied(network.DeviceAddresses, func(a deviceInAPI, d deviceInLog) (*[]netip.Addr, *[]netip.Addr) { return &a.Addresses, &d.Addresses }),
 	copied(network.DeviceCapabilities, func(a deviceInAPI, d deviceInLog) (*[]uint32, *[]uint32) { return &a.Capabilities, &d.Capabilities }),
+	copied(network.DeviceNote, func(a deviceInAPI, d deviceInLog) (*string, *string) { return &a.Note, &d.Note }),
+	copied(network.DeviceWatch, func(a deviceInAPI, d deviceInLog) (*uint32, *uint32) { return &a.WatchSeconds, &d.WatchSeconds }),
 }
 
 func copied[T any](field network.Fields, both func(deviceInAPI, deviceInLog) (*T, *T)) deviceSetting {
@@ -70,4 +73,12 @@ func describeDeviceSettings(d *network.Device) admin.DeviceSettings {
 	}
 	a.Addresses, a.Capabilities = orEmpty(a.Addresses), orEmpty(a.Capabilities)
 	return a
+}
+
+// omitUnusedFields removes an empty note and an empty watch from a change while the cluster's feature level has neither. Forms and files
+// send all settings, and must work during an upgrade.
+func omitUnusedFields(state *fsm.State, c *network.DeviceChange) {
+	if state.Feature() < network.InventoryLevel && c.To.Note == "" && c.To.WatchSeconds == 0 {
+		c.Set &^= network.DeviceNote | network.DeviceWatch
+	}
 }

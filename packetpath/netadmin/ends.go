@@ -164,7 +164,7 @@ func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.D
 			delete(e.silence, id)
 			continue
 		}
-		seen, complete := e.presence.Seen(ctx, n, 0, 1<<(8*vl1.AddressLen)-1)
+		seen, complete := e.presence.Seen(ctx, n, 0, lastAddress)
 		for a := range devices {
 			d, ok := nets.Device(id, a)
 			switch {

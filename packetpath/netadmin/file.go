@@ -133,7 +133,7 @@ func (svc *Service) planFile(ctx context.Context, state *fsm.State, file *netfil
 		return nil, err
 	}
 	p := &filePlan{author: admin.AuthorOf(ctx), svc: svc, file: file, prune: q.Prune, id: id, before: state}
-	after, err := p.build()
+	after, err := p.build(ctx)
 	if errors.Is(err, network.ErrPublic) {
 		return nil, admin.Refuse("", err.Error(), "write public = false, or leave the device authorized")
 	}

@@ -1,6 +1,8 @@
 package netadmin
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"reflect"
@@ -21,7 +23,7 @@ import (
 //  2. Devices that leave are forgotten. Devices that change give up their addresses, tags and capabilities, so that two can swap them.
 //  3. The settings and the services change.
 //  4. Devices with addresses get their settings, then the others. So the pools never hand out an address that the file has.
-//  5. The records of the network change.
+//  5. The records of the network and the owners of devices change.
 //
 // In a new network, devices with addresses come before the settings. They get no further address then, and an export is the same file.
 type filePlan struct {
@@ -39,7 +41,7 @@ type filePlan struct {
 }
 
 // build fills in the commands, and returns the state after them.
-func (p *filePlan) build() (after *fsm.State, err error) {
+func (p *filePlan) build(ctx context.Context) (after *fsm.State, err error) {
 	base := p.before
 	_, exists := base.Networks.Network(p.id)
 	create := &fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: p.id}}}
@@ -74,8 +76,32 @@ func (p *filePlan) build() (after *fsm.State, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if after, err = p.svc.tryCommands(after, records...); err != nil {
+		return nil, err
+	}
 	p.commands = append(p.commands, records...)
-	return p.svc.tryCommands(after, records...)
+	withoutOwners := len(p.commands)
+	if p.commands, err = p.svc.withOwners(ctx, p.before, p.commands, p.id, p.newOwners()); err != nil {
+		if refused, ok := errors.AsType[*OwnerError](err); ok {
+			return nil, badFile(fmt.Errorf("the owner of device %s: %w", refused.Device, refused.Err))
+		}
+		return nil, err
+	}
+	if len(p.commands) == withoutOwners {
+		return after, nil
+	}
+	return p.svc.tryCommands(p.before, p.commands...)
+}
+
+// newOwners returns the devices that the file gives to another person.
+func (p *filePlan) newOwners() NewOwners {
+	owners := NewOwners{}
+	for _, d := range p.merged.Devices {
+		if d.Owner != p.before.Networks.DeviceOrEmpty(p.id, d.Address).Owner {
+			owners[d.Address] = d.Owner
+		}
+	}
+	return owners
 }
 
 // tryCommands returns the state after some commands, or why the log would refuse them.
@@ -117,6 +143,7 @@ func (p *filePlan) deviceSteps() (early, addressed, others []fsm.Command, err er
 		if err != nil {
 			return nil, nil, nil, err
 		}
+		omitUnusedFields(p.before, &change)
 		old, known := p.before.Networks.Device(p.id, d.Address)
 		switch {
 		case !known:

@@ -25,7 +25,7 @@ var notInFiles = map[string]string{
 	"Network.Created": "history", "Network.Revision": "history", "Network.Changed": "history", "Network.PublicBy": "history",
 	"Device.Created": "history", "Device.Revision": "history", "Device.Changed": "history", "Device.Edited": "history",
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
-	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "only a sign-in sets it",
+	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "see TestOwnersInEveryPlace",
 	"Device.Account": "only a sign-in sets it", "Device.AuthorizedBy": "history", "Device.Grants": "a file has their sum",
 	"Route.Flags": "no API sets it", "Route.Metric": "no API sets it",
 }
@@ -99,11 +99,12 @@ func drawSample(t *rapid.T) *sample {
 	n.Relays = someOf[vl1.Address](t, "relays", 0xaa00000001, 0x0000000002)
 	tags := []admin.DeviceTag{{ID: 1, Value: 2}, {ID: 2, Value: 3}, {ID: 99, Value: 5}}
 	n.ServiceTags = someOf(t, "service tags", tags[:2]...)
+	n.Watches = someOf(t, "watches", admin.TagWatch{Tag: tags[0], Seconds: 600}, admin.TagWatch{Tag: tags[2], Seconds: 7200})
 	n.Tests = someOf(t, "tests", "role=person reaches role=printer on tcp/9100", "everybody  reaches everybody on icmp")
 	if rapid.IntRange(0, 3).Draw(t, "policy") == 0 {
 		n.Policy = "tag team is dev or ops\n# " + awkwardText(t, "remark") + "\ndevs reach ops, 192.168.1.0/24 on tcp/22\n"
 		n.Rules, n.RulesSource, n.Tags, n.Capabilities = []vl2.Rule{{Type: vl2.ActionDrop}}, "", nil, nil
-		n.ServiceTags, n.Tests = nil, nil
+		n.ServiceTags, n.Tests, n.Watches = nil, nil, nil
 	}
 	forwards := slices.Concat(mustRead(t, someOf(t, "forwards", "80=example.org:8080/tcp", "[2001:db8::2]:53/udp"), admin.ParseForward)...)
 	n.Services = someOf(t, "services",
@@ -120,6 +121,7 @@ func drawSample(t *rapid.T) *sample {
 			Name: awkwardText(t, "name"), Authorized: flip("authorized"), Bridge: flip("bridge"), NoAutoAssign: flip("no auto"),
 			Addresses: mustRead(t, someOf(t, "addresses", fmt.Sprint("10.1.0.", hosts[i]), fmt.Sprint("fd00::", hosts[i])), admin.ParseIP),
 			Tags:      someOf(t, "tags", tags...), Capabilities: someOf[uint32](t, "capabilities", 7, 8, 99), Extra: drawExtra(t),
+			Note: awkwardText(t, "note"), WatchSeconds: rapid.SampledFrom([]uint32{0, 180, 200, 86400}).Draw(t, "watch"),
 		}}
 		if flip("identity") {
 			d.Identity = (&vl1.Identity{Address: a, Key: vl1.PublicKey{1, byte(i)}}).String()

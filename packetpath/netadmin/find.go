@@ -57,7 +57,7 @@ func (svc *Service) FindDevices(ctx context.Context, q *admin.DeviceQuery) (*adm
 			if strings.EqualFold(strings.TrimSpace(q.Search), f.d.Address.String()) {
 				described.Grants = describeGrants(f.d)
 			}
-			a.Devices = append(a.Devices, admin.FoundDevice{Network: in.ID, NetworkName: in.Name, Device: described})
+			a.Devices = append(a.Devices, foundDevice(in, &described))
 		}
 		hits = hits[n:]
 	}

@@ -125,5 +125,5 @@ func (svc *Service) ListProblems() (all []problem.Problem) {
 	if more > 0 {
 		all = append(all, problem.DevicesWithoutAddress.Newf("", "more networks with authorized devices without an address: %d", more))
 	}
-	return append(all, svc.gatewayProblems()...)
+	return slices.Concat(all, svc.gatewayProblems(), svc.offlineProblems())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/fsm"
@@ -24,23 +25,29 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 		return nil, &admin.Error{Status: http.StatusBadRequest, What: what, Why: err.Error()}
 	}
 	var planned *tableImport
+	var plannedFor *fsm.State
 	plan := func(state *fsm.State) ([]fsm.Command, error) {
 		n, ok := state.Networks.Network(q.Network)
 		if !ok {
 			return nil, NotFound(q.Network)
 		}
-		planned = planImport(state.Networks, n.Network, table, q.Readmit)
+		planned, plannedFor = planImport(state.Networks, n.Network, tableFor(state, table), q.Readmit), state
 		if len(planned.mistakes) > 0 {
 			return nil, badRows(what, planned.mistakes)
 		}
+		commands, err := svc.withOwners(ctx, state, deviceCommands(planned.changes(), nil), n.ID, planned.owners)
+		if refused, ok := errors.AsType[*OwnerError](err); ok {
+			return nil, badRows(what, planned.ownerMistake(refused))
+		}
 		announceImport(ctx, q, planned.counts())
-		return deviceCommands(planned.changes(), nil), nil
+		return commands, err
 	}
 	var r fsm.Response
 	if q.DryRun {
 		r, err = svc.try(ctx, what, plan)
 	} else {
-		r, err = svc.decide(ctx, what, plan, func(r fsm.Response) bool { return errors.Is(r.Err, network.ErrChanged) })
+		outdated := func(r fsm.Response) bool { return errors.Is(r.Err, network.ErrChanged) || isOvertaken(r, plannedFor) }
+		r, err = svc.decide(ctx, what, plan, outdated)
 	}
 	if err != nil {
 		return nil, orNotFound(q.Network, r, err)
@@ -49,6 +56,31 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 	answer.Devices = planned.describe(r.After.Networks)
 	answer.Effects = append(planned.effects(), effectsOf(r.Before.Networks, r.After.Networks, q.Network)...)
 	return answer, nil
+}
+
+// tableFor returns the table without its notes while the cluster's feature level has none. Earlier versions skipped that column, too.
+func tableFor(state *fsm.State, table *devicetable.Table) *devicetable.Table {
+	hasNotes := slices.ContainsFunc(table.Rows, func(row devicetable.Row) bool { return row.Note != "" })
+	if state.Feature() >= network.InventoryLevel || !hasNotes {
+		return table
+	}
+	without := *table
+	without.Rows = each(table.Rows, func(row devicetable.Row) devicetable.Row {
+		row.Note = ""
+		return row
+	})
+	without.Warnings = append(slices.Clip(table.Warnings), "notes are not imported until you run rootctl upgrade finalize")
+	return &without
+}
+
+// ownerMistake returns the row whose owner was refused.
+func (p *tableImport) ownerMistake(refused *OwnerError) (mistakes devicetable.Mistakes) {
+	for i := range p.edits {
+		if row := p.edits[i].row; row.Address == refused.Device {
+			mistakes.Add(row.Number, fmt.Errorf("owner %q: %w", row.Owner, refused.Err))
+		}
+	}
+	return mistakes
 }
 
 func badRows(what string, mistakes devicetable.Mistakes) error {

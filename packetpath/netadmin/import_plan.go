@@ -24,6 +24,7 @@ type tableImport struct {
 	readmit bool
 
 	edits    []edit // of the rows that change something
+	owners   NewOwners
 	mistakes devicetable.Mistakes
 	wanted   map[netip.Addr]*devicetable.Row // the IP addresses in the table
 
@@ -47,7 +48,7 @@ func (e *edit) authorizes() bool { return e.Set&network.DeviceAuthorized != 0 &&
 func planImport(nets *network.Set, n *network.Network, table *devicetable.Table, readmit bool) *tableImport {
 	p := &tableImport{
 		nets: nets, network: n, rules: &admin.Network{NetworkSettings: describeSettings(n)}, table: table, readmit: readmit,
-		mistakes: slices.Clone(table.Mistakes), wanted: map[netip.Addr]*devicetable.Row{},
+		mistakes: slices.Clone(table.Mistakes), wanted: map[netip.Addr]*devicetable.Row{}, owners: NewOwners{},
 	}
 	for i := range table.Rows {
 		row := &table.Rows[i]
@@ -76,8 +77,10 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 		e.Set, e.To.Name = e.Set|network.DeviceName, row.Name
 	}
 	e.setSwitches(old)
+	e.setNoteAndWatch(old)
+	p.setOwner(&e, old)
 	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.pin(old))
-	err = errors.Join(err, cmp.Or(admin.CheckValue(&admin.DeviceSettings{Name: e.To.Name}, nil), e.To.Check()))
+	err = errors.Join(err, cmp.Or(admin.CheckValue(&admin.DeviceSettings{Name: e.To.Name, Note: e.To.Note}, nil), e.To.Check()))
 	if e.Set != 0 && e.Set&network.DeviceAuthorized == 0 {
 		e.Set |= network.DeviceKeepAccess
 	}
@@ -100,6 +103,33 @@ func (e *edit) setSwitches(old *network.Device) {
 			e.Set |= s.field
 		}
 	}
+}
+
+func (e *edit) setNoteAndWatch(old *network.Device) {
+	if note, differs := cellValue(e.row.Note, devicetable.CleanNote(old.Note)); differs {
+		e.Set, e.To.Note = e.Set|network.DeviceNote, note
+	}
+	if seconds := e.row.WatchSeconds; seconds != nil && *seconds != old.WatchSeconds {
+		e.Set, e.To.WatchSeconds = e.Set|network.DeviceWatch, *seconds
+	}
+}
+
+func (p *tableImport) setOwner(e *edit, old *network.Device) {
+	if owner, differs := cellValue(e.row.Owner, old.Owner); differs && !admin.IsSameOwner(old.Owner, owner) {
+		p.owners[e.row.Address] = owner
+		e.Set |= network.DeviceKeepAccess // makes the row count as a change
+	}
+}
+
+// cellValue returns the text that a cell sets, and whether that differs from the present one.
+func cellValue(cell, present string) (text string, differs bool) {
+	switch {
+	case cell == "", cell == present:
+		return present, false
+	case strings.EqualFold(cell, none):
+		return "", present != ""
+	}
+	return cell, true
 }
 
 // pin gives the device the identity of its row, if that has one.
@@ -187,7 +217,7 @@ func (p *tableImport) routed(ip netip.Addr) bool {
 	return ok
 }
 
-// none is the cell that removes all tags or capabilities.
+// none is the cell that removes all tags, all capabilities, the owner or the note.
 const none = "none"
 
 func (p *tableImport) setTags(e *edit, old *network.Device) error {

@@ -88,10 +88,10 @@ func (l *importLab) device(a vl1.Address) *network.Device {
 }
 
 func TestImportAndExport(t *testing.T) {
-	const table = `address,name,ip,authorized,tags,capabilities,bridge,no_auto_assign
-'0012345678,'=cmd,10.1.0.5,yes,team=shop,admin,yes,no
-1000000002,old,,no,,,no,no
-1000000003,new,10.1.0.6,waiting,team=lab,,no,yes
+	const table = `address,name,ip,authorized,tags,capabilities,bridge,no_auto_assign,owner,note,watch
+'0012345678,'=cmd,10.1.0.5,yes,team=shop,admin,yes,no,,,
+1000000002,old,,no,,,no,no,,,
+1000000003,new,10.1.0.6,waiting,team=lab,,no,yes,,,
 `
 	l := newImportLab(t, "10.1.0.0/24")
 	index := l.c.view.State().Index

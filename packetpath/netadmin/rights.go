@@ -53,6 +53,8 @@ type Holders interface {
 	IsOwnerShutOut(*fsm.State, *network.Device) bool
 	// EndRights returns the commands that end all rights for a network. They apply in one batch with its deletion.
 	EndRights(*fsm.State, vl2.NetworkID) ([]fsm.Command, error)
+	// GiveDevices returns the commands that change the owners of devices. For a name that it refuses, the error is an [OwnerError].
+	GiveDevices(*fsm.State, *admin.Rights, vl2.NetworkID, NewOwners) ([]fsm.Command, error)
 }
 
 // SetHolders must be called before the admin API runs. Without it, the service knows no people and no credentials.

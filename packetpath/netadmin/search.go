@@ -13,8 +13,6 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -24,7 +22,14 @@ var _ admin.DeviceSearcher = (*Service)(nil)
 
 // SearchDevices implements [admin.DeviceSearcher]. It reads every device once, and keeps only one page of them.
 func (svc *Service) SearchDevices(ctx context.Context, q *admin.DeviceSearch) (*admin.DevicePage, error) {
-	hits, page, err := searchPage(ctx, svc.view.State().Networks, q)
+	if err := q.Check(); err != nil {
+		return nil, err
+	}
+	rank := byName
+	if q.NeedsDetails() {
+		rank = func(n *network.Entry) ranker { return svc.byDetails(ctx, n, q) }
+	}
+	hits, page, err := searchPage(ctx, svc.view.State().Networks, q, rank)
 	if err != nil {
 		return nil, err
 	}
@@ -32,8 +37,42 @@ func (svc *Service) SearchDevices(ctx context.Context, q *admin.DeviceSearch) (*
 	return page, ctx.Err()
 }
 
+// ranker returns the sort key of a device in one network, or nil if the device is left out. The next call may overwrite the key.
+type ranker func(*network.Device) []byte
+
+// byName ranks all devices, and needs nothing but the log.
+func byName(*network.Entry) ranker {
+	var key []byte
+	return func(d *network.Device) []byte {
+		key = sortKey(key, d)
+		return key
+	}
+}
+
+// byDetails applies the filters and the order of a search. That is much slower than [byName], because it describes every device.
+func (svc *Service) byDetails(ctx context.Context, n *network.Entry, q *admin.DeviceSearch) ranker {
+	seen := sync.OnceValue(func() Observations { return svc.seen(ctx, n, 0, lastAddress) })
+	described, state := tagNamesOf(n.Network), svc.view.State()
+	selects := q.Filter(described)
+	return func(d *network.Device) []byte {
+		device := describeLoggedDevice(n, d)
+		svc.describePresence(&device, state, n, d, seen()[d.Address])
+		if !selects(&device) {
+			return nil
+		}
+		return q.SortKey(described, &device)
+	}
+}
+
+// tagNamesOf describes as much of a network as is needed to name its tags.
+func tagNamesOf(n *network.Network) *admin.Network {
+	return &admin.Network{ID: n.ID, NetworkSettings: admin.NetworkSettings{Tags: tagsFromLog(n)}}
+}
+
 // searchPage returns the devices of a page, and the page without them.
-func searchPage(ctx context.Context, nets *network.Set, q *admin.DeviceSearch) ([]found, *admin.DevicePage, error) {
+func searchPage(
+	ctx context.Context, nets *network.Set, q *admin.DeviceSearch, rankIn func(*network.Entry) ranker,
+) ([]found, *admin.DevicePage, error) {
 	if _, exists := nets.Network(q.Network); q.Network != 0 && !exists {
 		return nil, nil, NotFound(q.Network)
 	}
@@ -44,17 +83,20 @@ func searchPage(ctx context.Context, nets *network.Set, q *admin.DeviceSearch) (
 	limit := min(cmp.Or(max(q.Limit, 0), 50), admin.MaxDevicePage)
 	page, filter, rights := new(admin.DevicePage), newDeviceFilter(q), admin.RightsOf(ctx)
 	first := firstDevices{most: limit + 1} // one more shows that a page follows
-	var key []byte
 	for n := range nets.Networks() {
 		if q.Network != 0 && n.ID != q.Network || !rights.Covers(n.ID) {
 			continue
 		}
+		rank := rankIn(n)
 		for d := range filter.candidates(nets, n) {
 			if !filter.selects(n, d) {
 				continue
 			}
+			key := rank(d)
+			if key == nil {
+				continue
+			}
 			page.Matches++
-			key = sortKey(key, d)
 			if bytes.Compare(key, after) > 0 {
 				first.add(key, found{n, d})
 			}
@@ -104,7 +146,7 @@ func (f *firstDevices) add(key []byte, device found) {
 
 // deviceFilter decides which devices a search selects.
 type deviceFilter struct {
-	owner  string
+	search *admin.DeviceSearch
 	words  []searchWord
 	buffer []byte
 }
@@ -120,7 +162,7 @@ type searchWord struct {
 }
 
 func newDeviceFilter(q *admin.DeviceSearch) *deviceFilter {
-	f := &deviceFilter{owner: q.Owner}
+	f := &deviceFilter{search: q}
 	words := strings.Fields(strings.ToLower(q.Search))
 	slices.Sort(words)
 	for _, text := range slices.Compact(words) {
@@ -157,13 +199,13 @@ func (f *deviceFilter) candidates(nets *network.Set, n *network.Entry) iter.Seq[
 }
 
 func (f *deviceFilter) selects(n *network.Entry, d *network.Device) bool {
-	if f.owner != "" && d.Owner != f.owner {
+	if !f.search.SelectsOwner(d.Owner) {
 		return false
 	}
 	for i := range f.words {
 		w := &f.words[i]
 		hasAddress := w.isAddress && d.Address >= w.first && d.Address <= w.last
-		if !hasAddress && !f.contains(d.Name, w) && !f.contains(d.Owner, w) && !f.hasIP(n, d, w) {
+		if !hasAddress && !f.contains(d.Name, w) && !f.contains(d.Owner, w) && !f.contains(d.Note, w) && !f.hasIP(n, d, w) {
 			return false
 		}
 	}
@@ -189,36 +231,22 @@ func (f *deviceFilter) hasIP(n *network.Entry, d *network.Device, w *searchWord)
 	return w.isIPv4 && slices.ContainsFunc(d.Addresses, matches)
 }
 
-// In a large network, one question for each device of a short page is cheaper than one about all devices.
-const (
-	askSinglyFrom = 5000 // devices in the network
-	askSinglyUpTo = 100  // devices on the page
-	askAtOnce     = 25   // leaves room for the other calls between members
-)
-
 // describeFound asks the members when they have seen the devices.
 func (svc *Service) describeFound(ctx context.Context, hits []found) []admin.FoundDevice {
-	whole := map[*network.Entry]func() Observations{}
-	for _, f := range hits {
-		if f.in.Devices < askSinglyFrom || len(hits) > askSinglyUpTo {
-			whole[f.in] = sync.OnceValue(func() Observations { return svc.seen(ctx, f.in, 0, 1<<40-1) })
-		}
-	}
+	seen, complete := svc.observe(ctx, hits)
 	described := make([]admin.FoundDevice, len(hits))
-	var all errgroup.Group
-	all.SetLimit(askAtOnce)
 	for i, f := range hits {
-		all.Go(func() error {
-			var seen Observations
-			if ask := whole[f.in]; ask != nil {
-				seen = ask()
-			} else {
-				seen = svc.seen(ctx, f.in, f.d.Address, f.d.Address)
-			}
-			described[i] = admin.FoundDevice{Network: f.in.ID, NetworkName: f.in.Name, Device: svc.DescribeDevice(f.in, f.d, seen)}
-			return nil
-		})
+		d := svc.DescribeDevice(f.in, f.d, seen[i])
+		d.MaybeOnline = !complete && !d.Online
+		described[i] = foundDevice(f.in, &d)
 	}
-	_ = all.Wait() // none fails
+	return described
+}
+
+func foundDevice(n *network.Entry, d *admin.Device) admin.FoundDevice {
+	described := admin.FoundDevice{Network: n.ID, NetworkName: n.Name, Device: *d}
+	if len(d.Tags) > 0 {
+		described.TagNames = tagNamesOf(n.Network).TagTexts(d)
+	}
 	return described
 }

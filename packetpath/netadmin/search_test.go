@@ -70,19 +70,19 @@ func TestSearchDevices(t *testing.T) {
 		{Search: "10.0.0.2"}:       "",
 		{Search: "printer"}:        "",
 	} {
-		hits, page, err := searchPage(t.Context(), nets, &q)
+		hits, page, err := searchPage(t.Context(), nets, &q, byName)
 		if err != nil || listed(hits) != want || page.Matches != len(hits) || page.Next != "" {
 			t.Errorf("%+v: %q, %+v, %v; want %q", q, listed(hits), page, err, want)
 		}
 	}
 	limited := admin.WithRights(t.Context(), &admin.Rights{Role: admin.ConsoleLook, Networks: []vl2.NetworkID{searchedOffice}})
-	if hits, page, err := searchPage(limited, nets, &admin.DeviceSearch{}); err != nil || listed(hits) != "2/3 2/4" || page.Matches != 2 {
+	if hits, page, err := searchPage(limited, nets, &admin.DeviceSearch{}, byName); err != nil || listed(hits) != "2/3 2/4" || page.Matches != 2 {
 		t.Errorf("with the rights for one network: %q, %+v, %v", listed(hits), page, err)
 	}
-	if _, _, err := searchPage(t.Context(), nets, &admin.DeviceSearch{Network: 1}); !errors.Is(err, admin.ErrNotFound) {
+	if _, _, err := searchPage(t.Context(), nets, &admin.DeviceSearch{Network: 1}, byName); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("an unknown network: %v", err)
 	}
-	if _, _, err := searchPage(t.Context(), nets, &admin.DeviceSearch{Page: "?"}); !errors.Is(err, admin.ErrRefused) {
+	if _, _, err := searchPage(t.Context(), nets, &admin.DeviceSearch{Page: "?"}, byName); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("a wrong page: %v", err)
 	}
 }
@@ -94,7 +94,7 @@ func TestPagesHaveEachDeviceOnce(t *testing.T) {
 		var all []found
 		q := admin.DeviceSearch{Limit: limit}
 		for range (devices + limit - 1) / limit {
-			hits, page, err := searchPage(t.Context(), nets, &q)
+			hits, page, err := searchPage(t.Context(), nets, &q, byName)
 			if err != nil || page.Matches != devices {
 				t.Fatalf("%+v: %+v, %v", q, page, err)
 			}

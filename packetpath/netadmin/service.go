@@ -12,6 +12,7 @@
 //	gateways.go    routes through gateways; services.go has services, policy.go the policy
 //	admission.go   lets devices in by an invitation or a sign-in
 //	ends.go        revokes access that has ended, and forgets ephemeral devices
+//	last_seen.go   records when devices were last seen; watches.go lists the watched ones, owners.go changes their owners
 //	identities.go  controller identities other than the root's
 //	inherit.go     imports the networks of a zerotier-one that the root replaced
 //	frontend.go    the source of the HTTP API for front ends
@@ -30,6 +31,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -61,15 +63,31 @@ type Observation struct {
 	Asked   int64  // ms since 1970
 	Version uint64 // of the client: major<<32 | minor<<16 | patch
 	Member  string
+	From    netip.Addr // the public address of the device; invalid: unknown
+	System  string     // "": unknown
 
 	RoundTrip time.Duration // 0: unknown, or the question was about one network
+}
+
+// Merge returns the later of two observations. What that one does not know comes from the other.
+func (o Observation) Merge(other Observation) Observation {
+	if other.Asked > o.Asked {
+		o, other = other, o
+	}
+	details := o.sighting().Or(other.sighting().Details)
+	o.From, o.Version, o.System = details.From, details.Version, details.System
+	return o
+}
+
+func (o Observation) sighting() lastseen.Sighting {
+	return lastseen.Sighting{At: o.Asked, Details: lastseen.Details{From: o.From, Version: o.Version, System: o.System}}
 }
 
 // Observations are the last requests of some devices.
 type Observations map[vl1.Address]Observation
 
 // OnlineFor is how long, in ms, a device counts as online after a request. Devices ask once a minute.
-const OnlineFor = 130_000
+const OnlineFor = lastseen.OnlineFor
 
 // IsOnline reports whether the device counts as online at a time, in ms since 1970.
 func (o Observation) IsOnline(now int64) bool { return now-o.Asked < OnlineFor }
@@ -103,6 +121,8 @@ type Service struct {
 	health          gateway.HealthCache
 	takeoverProblem atomic.Pointer[string]    // nil: none
 	flaws           atomic.Pointer[flawCache] // see [Service.ListFlaws]
+	watched         atomic.Pointer[watchedIndex]
+	ledger          atomic.Pointer[decodedLedger]
 }
 
 // New returns a service. It starts nothing.
@@ -124,12 +144,13 @@ type MoveState func(state *fsm.State, id vl2.NetworkID, a vl1.Address, seen time
 // SetMoves makes lists show the devices that have not moved. Call it before the first request.
 func (svc *Service) SetMoves(state MoveState) { svc.moves = state }
 
-// Run makes the changes that no request causes, until ctx ends: it imports inherited networks, revokes access that has ended, and
-// upgrades stored policies. It needs [Options.Cluster].
+// Run makes the changes that no request causes, until ctx ends: it imports inherited networks, revokes access that has ended, records
+// when devices were last seen, and upgrades stored policies. It needs [Options.Cluster].
 func (svc *Service) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { svc.inherit(ctx) })
 	wg.Go(func() { svc.watchEnds(ctx) })
+	wg.Go(func() { svc.recordLastSeen(ctx) })
 	wg.Wait()
 }
 

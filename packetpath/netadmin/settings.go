@@ -77,6 +77,7 @@ var networkSettings = []setting{
 		capabilitiesToLog, capabilitiesFromLog),
 	converted(network.NetworkResolvers, func(a inAPI) *[]netip.AddrPort { return &a.Resolvers }, resolversToLog, resolversFromLog),
 	converted(network.NetworkServiceTags, func(a inAPI) *[]admin.DeviceTag { return &a.ServiceTags }, serviceTagsToLog, serviceTagsFromLog),
+	converted(network.NetworkWatches, func(a inAPI) *[]admin.TagWatch { return &a.Watches }, watchesToLog, watchesFromLog),
 	// Services name members, so services.go converts them with the state of the cluster.
 	converted(network.NetworkServices, func(a inAPI) *[]admin.NetworkService { return &a.Services },
 		func([]admin.NetworkService, inLog) error { return nil }, nil),

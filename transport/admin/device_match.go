@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -46,14 +47,23 @@ func MatchDevice(known []Device, text string) (vl1.Address, error) {
 	}
 	switch len(found) {
 	case 0:
-		return 0, &Error{
-			Status: http.StatusNotFound, Why: "no device has the name or address " + trimmed,
-			Hint: "for a device that has not asked to join, give the whole address: zerotier-cli info shows it",
-		}
+		return 0, &Error{Status: http.StatusNotFound, Why: "no device has the name or address " + trimmed, Hint: deviceHint(known, trimmed)}
 	case 1:
 		return found[0], nil
 	}
 	return 0, Refuse("", fmt.Sprintf("%d devices match %s: %s", len(found), trimmed, someAddresses(found)), "write the whole address")
+}
+
+// deviceHint returns the hint for a text that matches no device.
+func deviceHint(known []Device, text string) string {
+	names := make([]string, len(known))
+	for i := range known {
+		names[i] = known[i].Name
+	}
+	if similar := input.SimilarName(text, names); similar != "" {
+		return "did you mean " + similar + "?"
+	}
+	return "for a device that has not asked to join, give the whole address: zerotier-cli info shows it"
 }
 
 func someAddresses(all []vl1.Address) string {

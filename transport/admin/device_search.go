@@ -16,18 +16,29 @@ type DeviceSearcher interface {
 // DeviceSearch selects one page of devices.
 type DeviceSearch struct {
 	Network vl2.NetworkID `query:"network"` // zero: all networks
-	// Search has words that must all match, in any case: a part of the name or the owner, the beginning of the ZeroTier address or of an IP
-	// address, or a whole IP address.
+	// Search has words that must all match, in any case: a part of the name, the owner or the note, the beginning of the ZeroTier address
+	// or of an IP address, or a whole IP address.
 	Search string `query:"search"`
-	Owner  string `query:"owner"` // the whole name of the owner
+	Owner  string `query:"owner"` // the whole name of the owner, or "none"
 	Page   string `query:"page"`  // [DevicePage.Next] of the page before
 	Limit  int    `query:"limit"` // 0: 50; at most [MaxDevicePage]
+
+	State          string `query:"state"`       // one of [DeviceStates]
+	Tag            string `query:"tag"`         // NAME=VALUE, or the value alone
+	Note           string `query:"note"`        // a part of the note
+	System         string `query:"system"`      // a part of the system, such as "linux"
+	Version        string `query:"version"`     // the version or its first numbers, such as "1.14"
+	PublicIP       string `query:"public_ip"`   // an address or a range
+	Gateway        bool   `query:"gateway"`     // only gateways
+	Watched        bool   `query:"watched"`     // only watched devices
+	OfflineSeconds int    `query:"offline_for"` // only devices that are known to have been offline for so long
+	Sort           string `query:"sort"`        // one of [DeviceOrders]; a leading "-" reverses it
 }
 
 // MaxDevicePage is the largest number of devices on a page.
 const MaxDevicePage = 1000
 
-// DevicePage has devices in the order of their names. Devices without a name come last, and of these the waiting ones.
+// DevicePage has devices in the order of the search, by default that of their names. Devices without a name come last.
 type DevicePage struct {
 	Devices []FoundDevice `json:"devices"`
 	Matches int           `json:"matches"`        // on all pages
@@ -47,7 +58,7 @@ type RelayedDevices struct {
 
 var (
 	searchDevices = declare("GET /v1/devices-page", "search devices",
-		"A page of devices in the order of their names; search matches names, owners and addresses", DeviceSearcher.SearchDevices)
+		"A page of devices, filtered and sorted; search matches names, owners, notes and addresses", DeviceSearcher.SearchDevices)
 	relayed = plain("GET /v1/relayed", "list relayed devices", "Devices to which the cluster relayed in the last minute",
 		RelayWatcher.Relayed)
 

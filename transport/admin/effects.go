@@ -59,6 +59,8 @@ type NetworkItems struct {
 	DNSServers []netip.Addr   `json:"dns_servers,omitempty" limit:"4"`
 	// GatewayRoutes add their gateways to the route with the same target and audience, or remove them from it.
 	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty" limit:"128"`
+	// Watches replace the watch of the same tag. To remove one, its tag is enough.
+	Watches []TagWatch `json:"watches,omitempty" limit:"64"`
 }
 
 // DeviceItems are single elements of the lists of a device.

@@ -57,6 +57,8 @@ func (e *Error) Is(target error) bool {
 		return e.Status == http.StatusConflict || e.Status == http.StatusBadRequest
 	case ErrUnavailable:
 		return e.Status == http.StatusServiceUnavailable
+	case ErrNotRunning:
+		return e.Status == 0 && (e.Why == whyNoSocket || e.Why == whyNoListener)
 	}
 	return false
 }
@@ -69,6 +71,15 @@ var (
 	ErrRefused = errors.New("refused")
 	// ErrUnavailable: not possible now (503), such as a change without a leader.
 	ErrUnavailable = errors.New("unavailable")
+)
+
+// ErrNotRunning matches the error of a [Client] at whose unix socket no rootd listens.
+var ErrNotRunning = errors.New("rootd is not running")
+
+// The causes that [ErrNotRunning] matches.
+const (
+	whyNoSocket   = "there is no such socket"
+	whyNoListener = "nothing listens there"
 )
 
 // errorFor converts the error of a Source.

@@ -22,6 +22,7 @@ type InvitationTerms struct {
 	Tags       []DeviceTag `json:"tags,omitempty" limit:"4"`
 	ForSeconds uint32      `json:"for_seconds,omitempty"` // after which its access ends; 0: never
 	Ephemeral  bool        `json:"ephemeral,omitempty"`
+	Owner      string      `json:"owner,omitempty" limit:"256"` // of each new device; it needs feature level 6
 
 	Capabilities []uint32 `json:"capabilities,omitempty" limit:"4"` // these need feature level 5
 	Bridge       bool     `json:"bridge,omitempty"`
@@ -42,10 +43,10 @@ type InvitationTerms struct {
 // InvitationRequest describes the invitation to make.
 type InvitationRequest struct {
 	Network    vl2.NetworkID `json:"network"`
-	Uses       int           `json:"uses,omitempty"`        // 0: once
-	TTLSeconds uint32        `json:"ttl_seconds,omitempty"` // 0: a day
-	Note       string        `json:"note,omitempty" limit:"64"`
-	DryRun     bool          `json:"dry_run,omitempty"` // the answer has no ID and no secret
+	Uses       int           `json:"uses,omitempty"`            // 0: once
+	TTLSeconds uint32        `json:"ttl_seconds,omitempty"`     // 0: a day
+	Note       string        `json:"note,omitempty" limit:"64"` // each new device gets it, too
+	DryRun     bool          `json:"dry_run,omitempty"`         // the answer has no ID and no secret
 	InvitationTerms
 }
 

@@ -75,6 +75,8 @@ type NetworkSettings struct {
 
 	// GatewayRoutes are the routes that name devices. Front ends neither see nor change them.
 	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty" limit:"128"`
+	// Watches are the tags whose devices are reported when they are offline. They need feature level 6.
+	Watches []TagWatch `json:"watches,omitempty" limit:"64"`
 }
 
 // Assign selects the IP addresses that devices get automatically.
@@ -157,9 +159,19 @@ type Device struct {
 	Revision     uint64         `json:"revision"`
 	Waiting      bool           `json:"waiting"`            // it tried to join and waits for authorization
 	Online       bool           `json:"online"`             // it requested its configuration in the last minutes
-	Seen         time.Time      `json:"last_seen,omitzero"` // time of its last request
+	Seen         time.Time      `json:"last_seen,omitzero"` // time of its last request; after a crash of the cluster, up to an hour early
 	Version      string         `json:"version,omitempty"`  // software version that it reports
 	Member       string         `json:"member,omitempty"`   // the member that received its last request
+	System       string         `json:"system,omitempty"`   // that it reports, such as "linux/x86_64"; clients before 1.14.1 report none
+	PublicIP     netip.Addr     `json:"public_ip,omitzero"` // where its last request came from, unless that was relayed
+	// OfflineSeconds is for how long it is known to have been offline. Time in which the cluster did not run does not count.
+	OfflineSeconds uint32 `json:"offline_seconds,omitempty"`
+	// MaybeOnline is true for a device that is not online, while a member does not answer. That member may be serving it.
+	MaybeOnline bool `json:"maybe_online,omitempty"`
+	// WatchedSeconds is after how long it is reported as offline, by its own setting or by that of a tag. 0: it is not watched.
+	WatchedSeconds uint32 `json:"watched_seconds,omitempty"`
+	Alert          bool   `json:"alert,omitempty"`   // it is watched, and reported as offline
+	Gateway        bool   `json:"gateway,omitempty"` // a route of the network leads through it
 	// Upstream is how it is reached if it is on the foreign planet, and online.
 	Upstream *UpstreamDevice `json:"upstream,omitempty"`
 	// NotKeptOut is true for a device that is not authorized in a public network. It gets no configuration, but the others accept it.
@@ -202,6 +214,10 @@ type DeviceSettings struct {
 	Tags         []DeviceTag     `json:"tags" limit:"128"`
 	Capabilities []uint32        `json:"capabilities" limit:"128"`
 	Extra        json.RawMessage `json:"extra,omitempty" limit:"65536"` // a JSON object that front ends store with the device
+
+	Note string `json:"note,omitempty" limit:"500"` // for operators; it needs feature level 6
+	// WatchSeconds reports the device when it has been offline for so long: 180 or more. 0: only its tags count. It needs feature level 6.
+	WatchSeconds uint32 `json:"watch_seconds,omitempty"`
 }
 
 // DeviceTag is the value of a tag.
@@ -225,6 +241,8 @@ type DeviceChange struct {
 	// Add and Remove change single items of lists, if Set has "add" or "remove". Concurrent changes of other items stay.
 	Add    *DeviceItems `json:"add,omitempty"`
 	Remove *DeviceItems `json:"remove,omitempty"`
+	// Owner gives the device to a person, or to nobody if it is empty. A sign-in of the former owner ends.
+	Owner string `json:"owner,omitempty" limit:"256"`
 	// ForSeconds ends the access of an authorized device after so long. 0 takes the end away.
 	ForSeconds uint32 `json:"for_seconds,omitempty"`
 	// Revision is the revision of the device that the change is based on. If the device has another one, the change is refused. Zero: any.
@@ -338,6 +356,7 @@ type FoundDevices struct {
 type FoundDevice struct {
 	Network     vl2.NetworkID `json:"network"`
 	NetworkName string        `json:"network_name"`
+	TagNames    []string      `json:"tag_names,omitempty"` // its tags, as the network names them
 	Device
 }
 

@@ -16,7 +16,7 @@ type Webhooks interface {
 
 // The subjects of webhooks. The type of an event begins with its subject.
 const (
-	SubjectDevice  = "device"  // device.waiting, device.ending, device.refused
+	SubjectDevice  = "device"  // device.waiting, device.offline, device.online, device.ending, device.refused
 	SubjectMember  = "member"  // member.down, member.up, member.certificate
 	SubjectBackup  = "backup"  // backup.failed, backup.recovered
 	SubjectProblem = "problem" // problem.began, problem.ended

@@ -78,6 +78,9 @@ func CleanName(name string) string {
 	return norm.NFC.String(strings.ReplaceAll(trim(name), "\u00a0", " "))
 }
 
+// CleanNote returns a note as [Read] returns it: like a name, and in one line.
+func CleanNote(note string) string { return CleanName(strings.Join(strings.Fields(note), " ")) }
+
 func checkName(name string, lossy bool) error {
 	if lossy && strings.ContainsRune(name, utf8.RuneError) {
 		return fmt.Errorf("name %q is not UTF-8: save the sheet as CSV UTF-8", input.Clip(name))

@@ -18,6 +18,9 @@ type Row struct {
 	// Tags and Capabilities stay text, because only the rules of a network give them a meaning.
 	Tags, Capabilities               string
 	Authorized, Bridge, NoAutoAssign Choice
+
+	Owner, Note  string
+	WatchSeconds *uint32 // 0 ends the watch
 }
 
 // column is a kind of column.
@@ -34,6 +37,9 @@ const (
 	columnCapabilities
 	columnBridge
 	columnNoAutoAssign
+	columnOwner
+	columnNote
+	columnWatch
 	columnKinds
 )
 
@@ -59,12 +65,16 @@ var titles = [columnKinds][]string{
 	columnCapabilities: {"capabilities", "capability", "caps"},
 	columnBridge:       {"bridge", "activebridge"},
 	columnNoAutoAssign: {"noautoassign", "noautoassignips"},
+	columnOwner:        {"owner", "owneremail"},
+	columnNote:         {"note", "notes", "description", "comment", "comments", "remark", "remarks"},
+	columnWatch:        {"watch"},
 }
 
 // written are the headers of the columns that [Writer] writes.
 var written = [columnKinds]string{
 	columnAddress: "address", columnName: "name", columnIP: "ip", columnAuthorized: "authorized",
 	columnTags: "tags", columnCapabilities: "capabilities", columnBridge: "bridge", columnNoAutoAssign: "no_auto_assign",
+	columnOwner: "owner", columnNote: "note", columnWatch: "watch",
 }
 
 // switchColumn connects a column of yes and no with its setting.
@@ -74,7 +84,7 @@ type switchColumn struct {
 	setting func(*admin.DeviceSettings) *bool
 }
 
-// switches are read, written and imported alike. They are the last columns of a written table, in this order.
+// switches are read, written and imported alike. A written table has them in this order.
 var switches = []switchColumn{
 	{columnBridge, func(r *Row) *Choice { return &r.Bridge }, func(d *admin.DeviceSettings) *bool { return &d.Bridge }},
 	{columnNoAutoAssign, func(r *Row) *Choice { return &r.NoAutoAssign }, func(d *admin.DeviceSettings) *bool { return &d.NoAutoAssign }},

@@ -29,7 +29,7 @@ type header struct {
 	index     [columnKinds]int // in cells; -1: the table lacks the column
 	known     int              // number of columns that are imported
 	ignored   []string         // the others, quoted
-	skipped   []skipped        // the same, and those without a title
+	skipped   []skipped        // the same, those without a title, and those with free text
 	// aboveDevice is true if the next row has a device. It tells the header from a line such as "Device,router" above it.
 	aboveDevice bool
 	central     *centralColumns // nil: the table is not from ZeroTier Central
@@ -127,6 +127,9 @@ func newHeader(rec record, separator rune) *header {
 func (h *header) check() error {
 	const mostIgnored = 30
 	for i, cell := range h.cells {
+		if i == h.index[columnOwner] || i == h.index[columnNote] { // "stolen" in a note still puts the access of its device in doubt
+			h.skipped = append(h.skipped, skipped{index: i, title: fmt.Sprintf("%q", input.Clip(trim(cell)))})
+		}
 		if slices.Contains(h.index[:], i) || h.central.reads(i) {
 			continue
 		}

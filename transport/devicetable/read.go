@@ -87,6 +87,10 @@ func Read(file []byte) (*Table, error) {
 			return nil, fmt.Errorf("row %d: %w", h.row, err)
 		}
 	}
+	if r.skippedTexts > 0 {
+		const warning = "owners or notes that are not imported, because they are not UTF-8 or have more than %d bytes: %d"
+		t.Warnings = append(t.Warnings, fmt.Sprintf(warning, maxNote, r.skippedTexts))
+	}
 	if len(h.ignored) > 0 {
 		t.Warnings = append(t.Warnings, "columns that are not imported: "+strings.Join(h.ignored, ", "))
 	}
@@ -186,6 +190,8 @@ type reader struct {
 	lossy   bool
 	indexOf map[vl1.Address]int // in Rows
 	count   int                 // of good and bad rows
+
+	skippedTexts int // owners and notes that cannot be stored
 
 	refusing error // for the next device: see noteHeading
 }
@@ -299,6 +305,7 @@ func (r *reader) row(rec record) (row Row, err error) {
 		note(wrong)
 	}
 	row.Tags, row.Capabilities = unprotect(h.cell(rec.cells, columnTags)), unprotect(h.cell(rec.cells, columnCapabilities))
+	note(r.readInventory(&row, rec.cells))
 	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
 	note(wrong)
 	row.Authorized = access
@@ -310,6 +317,35 @@ func (r *reader) row(rec record) (row Row, err error) {
 	}
 	note(r.checkSkipped(&row, rec.cells))
 	return row, err
+}
+
+// maxNote is the limit of [admin.DeviceSettings.Note], in bytes.
+const maxNote = 500
+
+// readInventory reads the owner, the note and the watch of a device.
+func (r *reader) readInventory(row *Row, cells []string) error {
+	h := r.header
+	row.Owner, row.Note = CleanName(unprotect(h.cell(cells, columnOwner))), CleanNote(unprotect(h.cell(cells, columnNote)))
+	// Earlier versions skipped these columns, so a cell that cannot be stored does not make its table wrong.
+	for _, text := range []*string{&row.Owner, &row.Note} {
+		if len(*text) > maxNote || r.lossy && strings.ContainsRune(*text, utf8.RuneError) {
+			*text = ""
+			r.skippedTexts++
+		}
+	}
+	text := h.cell(cells, columnWatch)
+	if text == "" {
+		return nil
+	}
+	if strings.EqualFold(text, "none") {
+		text = "never"
+	}
+	seconds, err := admin.ParseSeconds(text)
+	if err != nil {
+		return fmt.Errorf("watch: %w", err)
+	}
+	row.WatchSeconds = &seconds
+	return nil
 }
 
 // swallowsRow reports whether a line within a cell is the row of a device. Two ditto marks in a column cause that.

@@ -128,7 +128,7 @@ func (s *skipped) check(cell string, isExplicit bool) error {
 	case isExplicit:
 		return fmt.Errorf("the device is authorized, but has %q in the column %s: correct one of the two", input.Clip(cell), s.title)
 	}
-	return fmt.Errorf("%q in the column %s may say that the device is refused, and that column is not imported: "+
+	return fmt.Errorf("%q in the column %s may say that the device is refused: "+
 		"add a column \"authorized\" with yes and no, or remove this one", input.Clip(cell), s.title)
 }
 

@@ -66,8 +66,8 @@ var variants = map[string]string{
 	"twice":                 plain + plain,
 	"other order":           "ip,name,address\n10.20.0.5,Jörg's laptop,8a1b2c3d4e\n,printer,0012345678\n",
 	"address is a street":   "Device,Address,Node ID,IP\nJörg's laptop,1 Main St,8a1b2c3d4e,10.20.0.5\nprinter,,0012345678,\n",
-	"quotes in notes":       edited("ip\n", "ip,notes\n", ".5", `.5,27" screen`, "printer,", "printer,,\"first line\nsecond, line\""),
-	"code page in notes":    edited("ip\n", "ip,notes\n", ".5", ".5,B\xfcro"),
+	"quotes in a room":      edited("ip\n", "ip,room\n", ".5", `.5,27" screen`, "printer,", "printer,,\"first line\nsecond, line\""),
+	"code page in a room":   edited("ip\n", "ip,room\n", ".5", ".5,B\xfcro"),
 }
 
 func TestVariants(t *testing.T) {
@@ -143,12 +143,12 @@ func TestEveryBadRowIsNamed(t *testing.T) {
 }
 
 func TestSkippedPartsAreNamed(t *testing.T) {
-	table, err := Read([]byte("77aa00bb11,early\n" + edited("ip\n", "ip,Owner,Authorized by\n")))
+	table, err := Read([]byte("77aa00bb11,early\n" + edited("ip\n", "ip,Room,Authorized by\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	want := []string{
-		"row 1 is not imported, because it is above the header in row 2", `columns that are not imported: "Owner", "Authorized by"`,
+		"row 1 is not imported, because it is above the header in row 2", `columns that are not imported: "Room", "Authorized by"`,
 	}
 	if diff := cmp.Diff(want, table.Warnings); diff != "" {
 		t.Errorf("warnings (-want +got):\n%s", diff)

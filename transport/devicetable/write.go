@@ -42,6 +42,7 @@ func (w *Writer) Write(d *admin.Device) error {
 	for _, s := range switches {
 		cells = append(cells, yesNo(*s.setting(&d.DeviceSettings)))
 	}
+	cells = append(cells, protect(d.Owner), protect(CleanNote(d.Note)), admin.SecondsText(d.WatchSeconds))
 	return w.csv.Write(cells)
 }
 

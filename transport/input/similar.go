@@ -1,5 +1,10 @@
 package input
 
+import (
+	"slices"
+	"strings"
+)
+
 // Similar returns the known word that was probably meant, "" if none is similar.
 func Similar(word string, known []string) string {
 	best, distance := "", len(word)/2+1
@@ -9,6 +14,23 @@ func Similar(word string, known []string) string {
 		}
 	}
 	return best
+}
+
+// SimilarName is [Similar] for names that people have chosen. It ignores case, and also finds a name by its beginning.
+func SimilarName(name string, known []string) string {
+	const shortestPrefix = 3
+	name = strings.ToLower(name)
+	lower := make([]string, len(known))
+	for i := range known {
+		lower[i] = strings.ToLower(known[i])
+		if len(name) >= shortestPrefix && strings.HasPrefix(lower[i], name) {
+			return known[i]
+		}
+	}
+	if similar := Similar(name, lower); similar != "" {
+		return known[slices.Index(lower, similar)]
+	}
+	return ""
 }
 
 // editDistance returns the Levenshtein distance.

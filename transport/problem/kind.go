@@ -75,10 +75,11 @@ type Kind struct {
 
 // Types of webhook events that announce only some kinds of problems.
 const (
-	EventMemberDown   = "member.down"
-	EventCertificate  = "member.certificate"
-	EventBackupFailed = "backup.failed"
-	EventGatewayDown  = "device.gateway_down"
+	EventMemberDown    = "member.down"
+	EventCertificate   = "member.certificate"
+	EventBackupFailed  = "backup.failed"
+	EventGatewayDown   = "device.gateway_down"
+	EventDeviceOffline = "device.offline"
 )
 
 // kinds has all declarations by their code. It does not change after the initialization of this package.

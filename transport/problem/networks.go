@@ -42,6 +42,11 @@ var (
 		Fix:  "Give the copy a new identity.",
 		Page: "troubleshooting.md#devices-do-not-reach-each-other", Fields: StatusNotices | MembersNotices,
 	})
+	DeviceOffline = declare(Kind{
+		Code: "device-offline", Severity: Warning, Title: "A watched device is offline",
+		Fix:  "Check its power and its internet connection, or stop watching it.",
+		Page: "networks.md#get-an-alert-when-a-device-is-offline", Event: EventDeviceOffline, Fields: StatusNotices | MembersNotices,
+	})
 	GatewayDown = declare(Kind{
 		Code: "gateway-down", Severity: Warning, Title: "A gateway is down",
 		Fix:  "Start it, or remove it from the routes.",

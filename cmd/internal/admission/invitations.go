@@ -57,6 +57,9 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 		why = fmt.Sprintf("an invitation has 1 to %d uses", maxUses)
 	case (len(q.Capabilities) > 0 || q.Bridge) && !isFinalized(s):
 		return needsFinalize("an invitation with a capability or a bridge")
+	case q.Owner != "" && s.Feature() < network.InventoryLevel:
+		why := fmt.Sprintf("an invitation with an owner needs feature level %d", network.InventoryLevel)
+		return admin.Refuse("", why, "rootctl upgrade finalize")
 	case n.Public && q.ForSeconds != 0:
 		why = "access cannot end: " + network.ErrPublic.Error()
 	}
@@ -130,8 +133,12 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
 		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), ttl)).Round(time.Second),
 	}
+	v.Owner = normalName(v.Owner)
 	decide := func(tx *records.Tx) error {
 		if _, err := networkIn(tx.State, v.Network); err != nil {
+			return err
+		}
+		if _, err := findOwner(tx, v.Owner, admin.RightsOf(ctx)); err != nil {
 			return err
 		}
 		v.Parent = records.ParentOf(ctx, tx)

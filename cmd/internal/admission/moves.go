@@ -32,7 +32,7 @@ var errNotListed = &Rejection{
 
 func checkMove(s *fsm.State, q *admin.InvitationRequest) error {
 	t := &q.InvitationTerms
-	hasTerms := t.Name != "" || len(t.Tags)+len(t.Capabilities)+len(t.GatewayTo) > 0 || t.ForSeconds != 0 || t.Ephemeral || t.Bridge
+	hasTerms := t.Name+t.Owner != "" || len(t.Tags)+len(t.Capabilities)+len(t.GatewayTo) > 0 || t.ForSeconds != 0 || t.Ephemeral || t.Bridge
 	_, isOurs := s.Networks.Network(t.MovesFrom)
 	switch {
 	case !isFinalized(s): // an older member would take it for an invitation that lets a device in

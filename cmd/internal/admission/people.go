@@ -98,7 +98,7 @@ func lookUp(s *fsm.State, typed string) (*named, error) {
 			n.renamed = account
 		}
 	}
-	if err := checkName(n.name); err != nil && len(n.accounts) == 0 {
+	if err := checkName(s, n.name); err != nil && len(n.accounts) == 0 {
 		return nil, err
 	}
 	return n, nil
@@ -113,12 +113,27 @@ func normalName(typed string) string {
 	return strings.ToLower(name)
 }
 
-func checkName(name string) error {
-	isName := strings.Contains(name, "@") || strings.HasPrefix(name, subjectPrefix)
-	if !isName || !isPrintable(name, maxPerson) {
+// checkName returns an error if a text cannot be the name of a person. Without sign-in, any name will do. With it, a name that is not an
+// e-mail address is probably a mistake, unless it owns a device from the time before.
+func checkName(s *fsm.State, name string) error {
+	isName := canSignInAs(name) || name != "" && providerIn(records.In(s)) == nil
+	if !isPrintable(name, maxPerson) || !isName && !ownsAnyDevice(s, name) {
 		return admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
 	}
 	return nil
+}
+
+func canSignInAs(name string) bool {
+	return strings.Contains(name, "@") || strings.HasPrefix(name, subjectPrefix)
+}
+
+func ownsAnyDevice(s *fsm.State, name string) bool {
+	for d := range ownedDevices(s) {
+		if d.Owner == name {
+			return true
+		}
+	}
+	return false
 }
 
 // ownsDeviceWithin reports whether the person has signed in, and owns a device that the rights cover.
@@ -203,6 +218,9 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	if q.Barred && len(who.accounts) == 0 {
 		who.accounts = who.byLogin
 	}
+	if q.Barred && !canSignInAs(who.name) && !who.isKnown(a.state()) { // nobody could be meant but an owner
+		return nil, admin.Refuse("", "no device belongs to "+who.name, "rootctl person list shows the names")
+	}
 	mayMissAccount := q.Barred && !q.InAdvance && !who.isKnown(a.state())
 	if mayMissAccount && who.renamed != nil && !who.describe(a.state()).Barred {
 		why := fmt.Sprintf("%s is now called %s; nobody was shut out", who.name, who.renamed.Name)
@@ -275,74 +293,6 @@ func (n *named) readmit(tx *records.Tx) {
 func shutOut(tx *records.Tx, d *network.Device) {
 	device := network.Device{Network: d.Network, Address: d.Address}
 	addDeviceChange(tx, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceRefuse, To: device})
-}
-
-var _ admin.DeviceOwners = (*Service)(nil)
-
-// GiveDevice implements [admin.DeviceOwners].
-func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.DeviceOwner, error) {
-	given := *q
-	give := func(tx *records.Tx) (err error) {
-		if _, err := networkIn(tx.State, q.Network); err != nil {
-			return err
-		}
-		d, known := tx.State.Networks.Device(q.Network, q.Device)
-		if !known {
-			why := fmt.Sprintf("network %s has no device %s", q.Network, q.Device)
-			return &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "rootctl network device list shows them"}
-		}
-		const fields = network.DeviceOwner | network.DeviceAccount | network.DeviceRevision | network.DeviceKeepAccess
-		change := network.DeviceChange{Set: fields, To: *d}
-		change.To.Owner, change.To.Account, err = ownerOf(tx, q.Owner, admin.RightsOf(ctx))
-		if err != nil {
-			return err
-		}
-		if given.Owner = change.To.Owner; given.Owner == d.Owner && change.To.Account == d.Account {
-			return nil
-		}
-		// A device that was shut out with its former owner counts as one whose access has ended, so that the new owner can sign it in.
-		if slices.ContainsFunc(d.Reasons(), isSignIn) || d.Barred() && d.Owner != "" && given.Owner != "" {
-			change.Set, change.To.Grants = change.Set|network.DeviceGrants, slices.DeleteFunc(d.Reasons(), isSignIn)
-			change.To.Grants[0].Tags = withoutTags(change.To.Grants[0].Tags, grantedTags(tx, d))
-		}
-		addDeviceChange(tx, change)
-		return nil
-	}
-	if q.DryRun {
-		return &given, a.records.Try(give)
-	}
-	return &given, a.records.Edit(ctx, "give device", give)
-}
-
-// ownerOf returns the name and the account of a person who is to get a device. One who has never signed in has no account.
-//
-// Limited rights must learn nothing about the people of other networks. For those the name is stored as it was typed, and the next sign-in
-// of the person binds the device. A person who is shut out cannot sign in, and so gains nothing.
-func ownerOf(tx *records.Tx, typed string, rights *admin.Rights) (name, account string, err error) {
-	if typed == "" {
-		return "", "", nil
-	}
-	who, err := lookUp(tx.State, typed)
-	if rights.Limited() && (err != nil || !who.ownsDeviceWithin(tx.State, rights)) {
-		name = normalName(typed)
-		return name, "", checkName(name)
-	}
-	if err != nil {
-		return "", "", err
-	}
-	owner := &Person{Profile: records.Profile{Name: who.name}}
-	switch len(who.accounts) {
-	case 0:
-	case 1:
-		owner.Profile, account = who.accounts[0].Profile, who.accounts[0].Key
-	default:
-		const hint = "write id: and the subject that rootctl person list -o json shows"
-		return "", "", admin.Refuse("", "several accounts are called "+who.name, hint)
-	}
-	if barredAs(tx, owner) != "" {
-		return "", "", admin.Refuse("", who.name+" is shut out", "first: rootctl person readmit "+who.name)
-	}
-	return titleOf(&owner.Profile), account, nil
 }
 
 // Run ends the rights that have lost their reason, until ctx ends. A restore can bring back the devices of people who are shut out, such

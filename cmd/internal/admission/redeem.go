@@ -126,16 +126,24 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 	if err := checkSite(tx.State, v, who); err != nil {
 		return err
 	}
+	if v.Owner != "" && isBarred(tx, v.Owner) {
+		return &Rejection{http.StatusForbidden, "This invitation was made for a person who may no longer use the network."}
+	}
 	v.Used++
 	v.Last = who.Address
 	if isFinalized(tx.State) {
 		v.Granted++
 	}
 	records.Invitations.Put(tx, v)
-	a.admit(tx, d, &netadmin.Admission{
+	terms := &netadmin.Admission{
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
 		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge, Vouched: v.Name != "",
-	})
+	}
+	// The holder of an invitation can name any device. An owner gains rights over it, so only a device that is new gets one.
+	if isNew := !d.Authorized || !d.Edited; isNew && d.Owner == "" {
+		terms.Owner, terms.Note = v.Owner, v.Note
+	}
+	a.admit(tx, d, terms)
 	addGateway(tx, v, who)
 	return nil
 }

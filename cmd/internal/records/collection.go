@@ -32,6 +32,8 @@ type Collection[T any] struct {
 
 	// Merge returns the record after a restore if it existed then, and exists now. nil: see the [Rule].
 	Merge func(now, then *T) *T
+	// Revive returns the record after a restore if it existed then, and is gone now. nil: see the [Rule].
+	Revive func(then *T) *T
 	// Opens returns who gets in if a record changes, or "". now is nil if the record is new.
 	Opens func(now, next *T) string
 	// File puts the record of a network into network files. Its key must be the network's ID.
@@ -69,6 +71,7 @@ type declared interface {
 	title(*record.Record) string
 	describe(*record.Record) string
 	merge(now, then *record.Record) *record.Record
+	revive(then *record.Record) *record.Record
 	opens(now, next *record.Record) string
 	auditedChange(before, after *record.Record) *admin.ChangedObject
 	fileTable() *netadmin.FileTable

@@ -80,6 +80,8 @@ const maxListed = 1000
 // restored applies the rule of a collection. It returns now if the record stays.
 func restored(c declared, now, then *record.Record) *record.Record {
 	switch rule := c.restoreRule(); {
+	case rule == Bookkeeping && now == nil:
+		return c.revive(then)
 	case rule != GoesBack && rule != Narrows:
 		return now
 	case now != nil && then != nil:
@@ -108,6 +110,18 @@ func (c *Collection[T]) merge(now, then *record.Record) *record.Record {
 		return now
 	}
 	return new(c.encode(merged, now))
+}
+
+// revive returns nil if the record stays gone.
+func (c *Collection[T]) revive(then *record.Record) *record.Record {
+	if c.Revive == nil {
+		return nil
+	}
+	archived, err := c.decode(then)
+	if err != nil {
+		return nil
+	}
+	return new(c.encode(c.Revive(archived), then))
 }
 
 func (c *Collection[T]) opens(now, next *record.Record) string {

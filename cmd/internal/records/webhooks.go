@@ -57,6 +57,7 @@ type Event struct {
 type Told struct {
 	WaitingSince  int64    `json:"waiting_since"`           // devices that have first asked up to then, in ms since 1970
 	RefusedSince  int64    `json:"refused_since,omitempty"` // the same for refused sign-ins
+	WatchedSince  int64    `json:"watched_since,omitempty"` // the same for notices about watched devices
 	EndingAfter   string   `json:"ending_after,omitempty"`  // the last device whose end was announced
 	Down          []string `json:"down,omitempty"`          // members
 	GatewaysDown  []string `json:"gateways_down,omitempty"` // networks, each followed by a device

@@ -118,6 +118,7 @@ func (w *watcher) watch(ctx context.Context) error {
 	waiting := w.waitingDevices(state, &next)
 	events := slices.Concat(w.memberChanges(state, &next), backupChanges(state, w.now(), w.backups, &next), waiting)
 	events = append(events, w.peopleChanges(state, &next)...)
+	events = append(events, watchChanges(state, w.now(), &next)...)
 	if w.o.Gateways != nil {
 		events = append(events, gatewayChanges(state, w.now(), w.o.Gateways(), &next)...)
 	}

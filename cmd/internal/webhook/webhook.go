@@ -173,7 +173,7 @@ func (s *Service) AddWebhook(ctx context.Context, q *admin.NewWebhook) (*admin.W
 		case records.Webhooks.IsFull(tx, 0):
 			return admin.Refuse(what, fmt.Sprintf("there are %d, and no more can be added", records.Webhooks.Limit), "remove one")
 		case len(b.Hooks) == 0:
-			b.Queue = records.Queue{Told: records.Told{WaitingSince: tx.State.Time}}
+			b.Queue = records.Queue{Told: records.Told{WaitingSince: tx.State.Time, WatchedSince: tx.State.Time}}
 		}
 		h.Parent = records.ParentOf(ctx, tx)
 		b.Hooks = append(b.Hooks, *h)

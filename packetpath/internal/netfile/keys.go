@@ -108,6 +108,7 @@ var networkKeys = []key[admin.Network]{
 	words("service_tags", admin.SplitTags,
 		func(n inNetwork) []string { return tagWords(n, n.ServiceTags) },
 		func(n inNetwork, all []string) (err error) { n.ServiceTags, err = readTags(n, all); return err }),
+	words("watches", splitLines, inNetwork.WatchTexts, setWatches),
 	words(KeyTests, splitLines, func(n inNetwork) []string { return n.Tests }, setTests),
 }
 
@@ -120,6 +121,8 @@ var serviceKeys = []key[admin.NetworkService]{
 
 var deviceKeys = []key[device]{
 	text(keyName, func(d inDevice) *string { return &d.Name }),
+	parsed("owner", func(d inDevice) string { return d.Owner }, setOwner).kept(), // a sign-in sets it, too
+	text("note", func(d inDevice) *string { return &d.Note }),
 	flag(KeyAuthorized, func(d inDevice) *bool { return &d.Authorized }).always().kept(),
 	flag(keyPrepared, func(d inDevice) *bool { return &d.Prepared }).kept(),
 	list(KeyAddresses, func(d inDevice) *[]netip.Addr { return &d.Addresses }, admin.SplitWords, admin.ParseIP).always().kept(),
@@ -129,6 +132,7 @@ var deviceKeys = []key[device]{
 		func(d inDevice) []string { return tagWords(d.in, d.Tags) },
 		func(d inDevice, all []string) (err error) { d.Tags, err = readTags(d.in, all); return err }),
 	words(KeyCapabilities, admin.SplitWords, capabilityWords, setCapabilities),
+	parsed("watch", func(d inDevice) string { return admin.SecondsText(d.WatchSeconds) }, setWatch),
 	object("extra", func(d inDevice) *json.RawMessage { return &d.Extra }),
 	parsed("identity", func(d inDevice) string { return d.Identity }, setIdentity).kept(),
 }
@@ -263,6 +267,25 @@ func setTests(n *admin.Network, lines []string) error {
 	}
 	n.Tests = lines
 	return nil
+}
+
+func setWatches(n *admin.Network, all []string) (err error) {
+	n.Watches, err = readItems(all, n.ParseWatch)
+	return err
+}
+
+func setWatch(d *device, text string) (err error) {
+	d.WatchSeconds, err = admin.ParseSeconds(text)
+	return err
+}
+
+// setOwner keeps the stored name if the text is another spelling of it.
+func setOwner(d *device, text string) error {
+	text = strings.TrimSpace(text)
+	if !admin.IsSameOwner(d.Owner, text) {
+		d.Owner = text
+	}
+	return admin.CheckValue(&admin.DeviceChange{Address: d.Address, Owner: text}, nil)
 }
 
 func setForwards(s *admin.NetworkService, all []string) error {

@@ -1,0 +1,99 @@
+package netadmin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"weak"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/lastseen"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/problem"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// watchedIndex has the watched devices of one state, because finding them takes a pass over all devices.
+type watchedIndex struct {
+	of      weak.Pointer[network.Set]
+	devices []found
+}
+
+// watchedDevices returns the watched devices that have connected at least once, by network and address. Callers must not change the list.
+func (svc *Service) watchedDevices(nets *network.Set) []found {
+	if index := svc.watched.Load(); index != nil && index.of.Value() == nets {
+		return index.devices
+	}
+	index := &watchedIndex{of: weak.Make(nets)}
+	for n := range nets.Networks() {
+		for d := range nets.Devices(n.ID) {
+			if isRemembered(d) && n.WatchOf(d) > 0 {
+				index.devices = append(index.devices, found{n, d})
+			}
+		}
+	}
+	svc.watched.Store(index)
+	return index.devices
+}
+
+// WatchedDevice is a watched device, and whether it is reported as offline.
+type WatchedDevice struct {
+	Network   vl2.NetworkID
+	Address   vl1.Address
+	Name      string
+	IsOffline bool
+}
+
+// WatchedDevices returns the watched devices, by network and address. All members return the same.
+func (svc *Service) WatchedDevices() (all []WatchedDevice) {
+	state := svc.view.State()
+	for _, f := range svc.watchedDevices(state.Networks) {
+		all = append(all, WatchedDevice{f.in.ID, f.d.Address, f.d.Name, lastseen.Read(state.Records, keyOf(f.d)).Alert})
+	}
+	return all
+}
+
+// offlineProblems returns one problem for each network with watched devices that are offline.
+func (svc *Service) offlineProblems() (all []problem.Problem) {
+	const mostNamed = 5
+	offline := slices.DeleteFunc(svc.WatchedDevices(), func(d WatchedDevice) bool { return !d.IsOffline })
+	for len(offline) > 0 {
+		id, count := offline[0].Network, 0
+		var named []string
+		for ; count < len(offline) && offline[count].Network == id; count++ {
+			if d := offline[count]; count < mostNamed {
+				named = append(named, input.Clip(cmp.Or(d.Name, d.Address.String())))
+			}
+		}
+		offline = offline[count:]
+		list, name := strings.Join(named, ", "), id.String()
+		if count > mostNamed {
+			list += fmt.Sprintf(" and %d more", count-mostNamed)
+		}
+		if n, exists := svc.view.State().Networks.Network(id); exists {
+			name = cmp.Or(n.Name, name)
+		}
+		all = append(all, problem.DeviceOffline.Newf(id.String(), "offline in network %s: %s", name, list))
+	}
+	return all
+}
+
+func watchesToLog(all []admin.TagWatch, n *network.Network) error {
+	n.Watches = each(all, func(w admin.TagWatch) network.Watch { return network.Watch{Tag: vl2.Tag(w.Tag), Seconds: w.Seconds} })
+	return nil
+}
+
+func watchesFromLog(n *network.Network) (all []admin.TagWatch) {
+	for _, w := range n.Watches {
+		all = append(all, admin.TagWatch{Tag: admin.DeviceTag(w.Tag), Seconds: w.Seconds})
+	}
+	return all
+}
+
+func sameWatchedTag(a, b admin.TagWatch) bool { return a.Tag == b.Tag }
+
+func wholeSeconds(d time.Duration) uint32 { return uint32(d / time.Second) }
