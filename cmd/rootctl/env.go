@@ -22,6 +22,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/config"
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/cmd/internal/host/webport"
+	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
@@ -131,11 +132,11 @@ func run(ctx context.Context, e *env, args []string) int {
 	text = keyInText.ReplaceAllString(text, "[key]")
 	text = joinToken.ReplaceAllString(text, "[token]")
 	fmt.Fprintln(e.stderr, "rootctl:", text)
-	hint := hintOf(err)
+	hint := cmp.Or(e.serviceHint(err), hintOf(err))
 	u, isUser := errors.AsType[*userError](err)
 	usage := isUser && u.usage || strings.HasPrefix(text, "unknown command")
 	if usage && hint == "" {
-		hint = cmd.CommandPath() + " --help"
+		hint = usageHint(cmd)
 		if suggestion := strings.Fields(more); len(suggestion) > 0 {
 			hint = "did you mean " + suggestion[len(suggestion)-1] + "?"
 		}
@@ -213,6 +214,7 @@ func newRoot(e *env) *cobra.Command {
 		Long: "rootctl creates and operates a cluster of rootd. To begin: rootctl init, then rootctl network create, " +
 			"then rootctl network invite. rootctl console opens the web console.\n\n" +
 			"Exit codes: 0 success, 1 failed or refused, 2 wrong usage. rootctl help topics lists what the manual covers.",
+		Version:       build.Current().String(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -237,10 +239,11 @@ func newRoot(e *env) *cobra.Command {
 			return nil
 		},
 	}
+	root.SetVersionTemplate("rootctl {{.Version}}\n")
 	root.SetIn(e.stdin)
 	root.SetOut(e.stdout)
 	root.SetErr(e.stderr)
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &userError{err: err, usage: true} })
+	root.SetFlagErrorFunc(flagError)
 
 	socket := cmp.Or(e.setting("ROOTD_SOCKET"), e.setting("ROOTD_ADMIN_SOCKET")) // the second one is the setting of rootd
 	f := root.PersistentFlags()
@@ -308,12 +311,7 @@ func noArgs(cmd *cobra.Command, args []string) error {
 		return nil
 	}
 	if cmd.HasAvailableSubCommands() {
-		u := &userError{what: fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath()), usage: true}
-		cmd.SuggestionsMinimumDistance = 2
-		if s := cmd.SuggestionsFor(args[0]); len(s) > 0 {
-			u.hint = fmt.Sprintf("did you mean %s %s?", cmd.CommandPath(), s[0])
-		}
-		return u
+		return unknownCommand(cmd, args)
 	}
 	return usageError("unexpected argument %q", args[0])
 }

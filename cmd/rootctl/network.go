@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -143,9 +144,22 @@ func chooseNetwork(all []admin.Network, text string) (*admin.Network, error) {
 			hint: "write the whole ID; to rename one: rootctl network set ID --name NAME",
 		}
 	case len(byPrefix) == 0:
-		return nil, &userError{what: "there is no network " + text, hint: "rootctl network list shows them"}
+		return nil, &userError{what: "there is no network " + text, hint: networkHint(all, text)}
 	}
 	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(byPrefix)), hint: "write the name or the whole ID"}
+}
+
+// networkHint returns the hint for a text that names no network.
+func networkHint(all []admin.Network, text string) string {
+	const list = "rootctl network list shows them"
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	if similar := input.SimilarName(text, names); similar != "" {
+		return "did you mean " + similar + "? " + list
+	}
+	return list
 }
 
 // inNetwork looks up the network in the first argument and passes it to run.
@@ -309,6 +323,7 @@ func networkFields(n *admin.Network) [][2]string {
 		{"relays", joined(n.Relays, " ")},
 		{"rules", cmp.Or(n.PolicySummary(), plural(len(n.Rules), "rule", "rules"))},
 		{"tests", tests},
+		{"watches", strings.Join(n.WatchTexts(), ", ")},
 	}
 }
 

@@ -3,17 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 func newNetworkDevice(e *env) *cobra.Command {
@@ -22,97 +18,6 @@ func newNetworkDevice(e *env) *cobra.Command {
 		newDeviceList(e), newDeviceShow(e), newDeviceImport(e), newDeviceGive(e),
 		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
 		newDeviceSet(e), e.changing(newDeviceForget(e)))
-}
-
-func newDeviceList(e *env) *cobra.Command {
-	var watch bool
-	c := &cobra.Command{
-		Use:   "list NETWORK",
-		Short: "List the devices of a network, including those that wait for authorization",
-		Example: "  rootctl network device list home\n  rootctl network device list home --watch\n" +
-			"  rootctl network device list home -o csv > devices.csv",
-		Long:              "list prints the devices of a network. With -o csv, it writes a table for spreadsheets, which import reads.",
-		Annotations:       map[string]string{csvAnnotation: ""},
-		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			switch {
-			case watch && e.output == "csv":
-				return usageError("--watch does not write CSV")
-			case e.output == "csv":
-				return e.printDeviceTable(cmd.Context(), n)
-			case watch:
-				return watchDevices(cmd.Context(), e, n)
-			}
-			devices, err := e.devices(cmd.Context(), n, "")
-			return e.print(devices, err, func() {
-				if len(devices) == 0 {
-					e.note("no devices: on a device, run  zerotier-cli join %s", n.ID)
-					return
-				}
-				header := []string{"ADDRESS", "NAME", "STATE", "IPS", "VERSION", "LAST SEEN"}
-				named := slices.ContainsFunc(devices, func(d admin.Device) bool { return d.DNSName != "" })
-				if named {
-					header = append(header, "DNS NAME")
-				}
-				owned := slices.ContainsFunc(devices, func(d admin.Device) bool { return d.Owner != "" })
-				if owned {
-					header = append(header, "OWNER")
-				}
-				ending := slices.ContainsFunc(devices, func(d admin.Device) bool { return accessEnd(&d) != "" })
-				if ending {
-					header = append(header, "ENDS")
-				}
-				defer e.noteUnmoved(n, devices)
-				var clones cloneNotes
-				defer clones.print(e)
-				for d, row := range rows(e, devices, header...) {
-					clones.add(d.Address, d.CloneSources)
-					state := withClones(deviceState(d), d.CloneSources)
-					cells := []string{d.Address.String(), orDash(d.Name), state, orDash(ipsOf(d)), orDash(d.Version), ago(e.now(), d.Seen)}
-					if named {
-						cells = append(cells, orDash(d.DNSName))
-					}
-					if owned {
-						cells = append(cells, orDash(d.Owner))
-					}
-					if ending {
-						cells = append(cells, orDash(accessEnd(d)))
-					}
-					row(cells...)
-				}
-			})
-		}),
-	}
-	c.Flags().BoolVar(&watch, "watch", false, "keep running, and print each new or changed device")
-	return c
-}
-
-// watchDevices prints new and changed devices until the operator stops it.
-func watchDevices(ctx context.Context, e *env, n *admin.Network) error {
-	seen := map[vl1.Address]string{}
-	for first := true; ; first = false {
-		devices, err := e.devices(ctx, n, "")
-		if ctx.Err() != nil {
-			return nil //nolint:nilerr // the operator has stopped the command
-		}
-		if err != nil {
-			return err
-		}
-		for i := range devices {
-			d := &devices[i]
-			line := fmt.Sprintf("%s  %s  %s  %s", d.Address, orDash(d.Name), withClones(deviceState(d), d.CloneSources), orDash(ipsOf(d)))
-			if seen[d.Address] != line {
-				seen[d.Address] = line
-				e.printf("%s  %s\n", e.now().Format("15:04:05"), line)
-			}
-		}
-		if first {
-			e.note("waiting for devices; press Ctrl-C to stop. To authorize one: rootctl network device authorize %s ADDRESS", n.ID)
-		}
-		if !wait.For(ctx, time.Second) {
-			return nil
-		}
-	}
 }
 
 func (e *env) devices(ctx context.Context, n *admin.Network, prefix string) ([]admin.Device, error) {
@@ -370,27 +275,6 @@ func newDeviceName(e *env) *cobra.Command {
 			_, after, err := e.changeDevices(cmd.Context(), args[0], oneDevice(args[1]), change)
 			return e.print(after, err, func() { e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name)) })
 		},
-	}
-}
-
-func newDeviceForget(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use:               "forget NETWORK DEVICE...",
-		Short:             "Remove devices from a network, with their names and addresses",
-		Long:              "forget deauthorizes devices and deletes all their data. A device that still tries to join is treated like a new one.",
-		Example:           "  rootctl network device forget home 8a1b2c3d4e",
-		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			before, _, err := e.changeDevices(cmd.Context(), n.ID.String(), manyDevices(args[1:]), admin.DeviceChange{Forget: true})
-			if err != nil {
-				return err
-			}
-			gone := slices.SortedFunc(maps.Values(before), func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
-			if n.Public {
-				e.note("warning: network %s is public, so it keeps nobody out: a device that still runs is back within a minute", nameOf(n))
-			}
-			return e.printDevices(gone, func(*admin.Device) string { return "forgotten" })
-		}),
 	}
 }
 

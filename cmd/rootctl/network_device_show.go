@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -30,7 +29,8 @@ func newDeviceShow(e *env) *cobra.Command {
 			shown := shownDevice{*d, append([]admin.Reason{}, n.Reasons(d)...)}
 			return e.print(shown, nil, func() {
 				e.fields("address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
-					"DNS name", d.DNSName, "owner", d.Owner, "ends", accessEnd(d), "last seen", ago(e.now(), d.Seen), "version", d.Version)
+					"DNS name", d.DNSName, "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
+					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note)
 				if len(shown.Reasons) == 0 {
 					return
 				}
@@ -77,10 +77,7 @@ func newDeviceGive(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: args[2], DryRun: dryRun}
-			if slices.Contains([]string{"nobody", "none"}, q.Owner) {
-				q.Owner = ""
-			}
+			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: admin.ParseOwner(args[2]), DryRun: dryRun}
 			given, err := e.rootd().GiveDevice(cmd.Context(), q)
 			if err != nil || dryRun {
 				return e.print(given, err, func() {

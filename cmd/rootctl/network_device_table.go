@@ -20,8 +20,8 @@ func newDeviceImport(e *env) *cobra.Command {
 		Short: "Add and change devices from a table, all or none",
 		Long: "import reads a table as spreadsheets save it, with commas, semicolons or tabs. " +
 			"It needs a column \"address\" or \"node id\", " +
-			"and also reads name, ip, authorized, tags, capabilities, bridge and no_auto_assign. Without the column \"authorized\", it " +
-			"authorizes the devices. Empty cells, and devices that are not in the table, stay as they are.\n\n" +
+			"and also reads name, ip, authorized, owner, note, watch, tags, capabilities, bridge and no_auto_assign. " +
+			"Without the column \"authorized\", it authorizes the devices. Empty cells, and devices that are not in the table, stay as they are.\n\n" +
 			"If a row is wrong, nothing changes, and every bad row is listed with its cause. A second import of a table changes nothing. " +
 			"A device that was shut out stays out, unless you give --readmit.\n\n" +
 			"rootctl network device list -o csv writes such a table. See also: rootctl help device-tables.",
@@ -116,11 +116,13 @@ func (e *env) printImport(r *admin.ImportedDevices, mostListed int) error {
 // csvAnnotation marks the commands that take -o csv.
 const csvAnnotation = "csv"
 
-// printDeviceTable writes the devices as they arrive, as a table that import reads.
-func (e *env) printDeviceTable(ctx context.Context, n *admin.Network) error {
+// printDeviceTable writes devices as a table that import reads.
+func (e *env) printDeviceTable(n *admin.Network, devices []admin.Device) error {
 	w := devicetable.NewWriter(e.stdout, n)
-	if err := e.rootd().Devices(ctx, n.ID, "", w.Write); err != nil {
-		return err
+	for i := range devices {
+		if err := w.Write(&devices[i]); err != nil {
+			return err
+		}
 	}
 	return w.Flush()
 }

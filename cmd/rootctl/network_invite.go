@@ -66,9 +66,10 @@ func newNetworkInvite(e *env) *cobra.Command {
 			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
 				return err
 			}
+			q.Owner = admin.ParseOwner(q.Owner)
 			made, err := e.rootd().Invite(cmd.Context(), &q)
 			if err == nil {
-				err = checkGatewayTerms(&q.InvitationTerms, made)
+				err = checkTerms(&q.InvitationTerms, made)
 			}
 			return e.print(made, err, func() { e.printInvitation(n, made) })
 		}),
@@ -76,7 +77,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f := c.Flags()
 	f.IntVar(&q.Uses, "uses", 1, "how many devices it lets in")
 	f.Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it can be used, such as 30m or 7d (default: 1d)")
-	f.StringVar(&q.Name, "name", "", "name of the device (default: that of its host)")
+	f.StringVar(&q.Name, "name", "", "name of the device (default: the host name)")
 	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
 	f.StringArrayVar(&capabilities, "capability", nil, "capability of the rules that the device gets; may be repeated")
 	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
@@ -85,21 +86,24 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.BoolVar(&q.SiteToSite, "site-to-site", false, "let the hosts behind the gateway open connections into the network, too")
 	f.BoolVar(&q.NoMasquerade, "no-masquerade", false, "keep the source addresses; the hosts behind the gateway need a route to the network")
 	f.BoolVar(&q.SameLAN, "same-lan", false, "confirm that a further gateway is in the same LAN, although it has another public address")
-	f.StringVar(&q.Note, "note", "", "for whom or what it is")
+	f.StringVar(&q.Note, "note", "", "for whom or what it is; each new device gets this note, too")
+	f.StringVar(&q.Owner, "owner", "", "person who owns each new device")
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
 	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device some minutes after it has gone, and free its address")
 	return c
 }
 
-// checkGatewayTerms fails if an older rootd has ignored some of the terms of a gateway.
-func checkGatewayTerms(asked *admin.InvitationTerms, made *admin.NewInvitation) error {
+// checkTerms fails if an older rootd has ignored some of the terms of an invitation.
+func checkTerms(asked *admin.InvitationTerms, made *admin.NewInvitation) error {
 	var why error
 	switch {
 	case len(made.GatewayTo) < len(asked.GatewayTo):
 		why = fmt.Errorf("this rootd is too old for gateways, and has made the ordinary invitation %s", made.ID)
 	case made.SiteToSite != asked.SiteToSite, made.NoMasquerade != asked.NoMasquerade, made.SameLAN != asked.SameLAN:
 		why = fmt.Errorf("this rootd is too old for the options of gateways, and has made invitation %s without them", made.ID)
+	case made.Owner == "" && asked.Owner != "":
+		why = fmt.Errorf("this rootd is too old for invitations with an owner, and has made invitation %s without one", made.ID)
 	default:
 		return nil
 	}
@@ -115,6 +119,9 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	terms := fmt.Sprintf("%s into %s, until %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
 	if len(v.GatewayTo) > 0 {
 		terms += ", as a gateway to " + joined(v.GatewayTo, " and ")
+	}
+	if v.Owner != "" {
+		terms += ", for " + v.Owner
 	}
 	if v.SiteToSite {
 		terms += ", in both directions"

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -21,6 +23,7 @@ type networkSetOptions struct {
 	dns            []string
 	items          networkItemOptions
 	advanced       advancedOptions
+	watches        addOrRemove
 }
 
 func newNetworkSet(e *env) *cobra.Command {
@@ -35,6 +38,7 @@ func newNetworkSet(e *env) *cobra.Command {
 		Example: "  rootctl network set home --name office\n" +
 			"  rootctl network set home --add-route \"192.168.1.0/24 through pi1 or pi2\"\n" +
 			"  rootctl network set home --add-route \"internet through vps for staff\"\n" +
+			"  rootctl network set home --add-watch \"role=server 10m\"\n" +
 			"  rootctl network set home --route 10.20.0.0/16 --dry-run\n" +
 			"  rootctl network set home --dns-domain home.lan --add-dns 10.20.0.53",
 		ValidArgsFunction: e.completeNetworks(),
@@ -51,6 +55,8 @@ func newNetworkSet(e *env) *cobra.Command {
 	f.StringArrayVar(&o.pools, "pool", nil, "FIRST-LAST: addresses for devices; can be repeated")
 	f.StringArrayVar(&o.dns, "dns", nil, "domain or address of a DNS server; can be repeated")
 	o.items.flags(f)
+	o.watches.flags(f, "watch", "report the devices with a tag when they have been offline for a time, such as \"role=server 10m\"",
+		"stop reporting the devices with a tag")
 	o.advanced.addFlags(f)
 	c.MarkFlagsMutuallyExclusive("dns", "dns-domain")
 	return e.changing(c)
@@ -61,11 +67,14 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if err != nil {
 		return err
 	}
-	if len(c.Set) == 0 {
+	if len(c.Set)+len(o.watches.add)+len(o.watches.remove) == 0 {
 		return usageError("name what to change, such as --name or --route")
 	}
 	before, err := e.findNetwork(cmd.Context(), name)
 	if err != nil {
+		return err
+	}
+	if err := addWatches(&o.watches, before, c); err != nil {
 		return err
 	}
 	if cmd.Flags().Changed("route") && len(before.GatewayRoutes)+len(c.GatewayRoutes) > 0 { // an older rootd does not know the setting
@@ -76,6 +85,9 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if err == nil && c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
 		return &userError{what: "this rootd is too old for routes through devices, and has ignored them", hint: "upgrade it first"}
 	}
+	if err == nil && len(o.watches.add) > 0 && len(after.Watches) == 0 {
+		return &userError{what: "this rootd is too old for watches, and has ignored them", hint: "upgrade it first"}
+	}
 	if err == nil && asksForLANOptions(c) && !slices.ContainsFunc(after.GatewayRoutes, hasLANOptions) {
 		return &userError{what: "this rootd is too old for lan, inside and outside, and has ignored them", hint: "upgrade it first"}
 	}
@@ -84,6 +96,30 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 			e.printf("nothing changed\n")
 		}
 	})
+}
+
+// addWatches adds the flags for watches to a change. They need the network, which has the names of the tags.
+func addWatches(o *addOrRemove, n *admin.Network, c *admin.Change) error {
+	whole := func(texts ...string) []string {
+		return slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return s == "" })
+	}
+	add, addErr := readItems("add-watch", o.add, whole, n.ParseWatch)
+	remove, removeErr := readItems("remove-watch", o.remove, whole, func(text string) (w admin.TagWatch, err error) {
+		tag, _, _ := strings.Cut(strings.TrimSpace(text), " ")
+		w.Tag, err = n.FindTag(tag)
+		return w, err
+	})
+	if len(add) > 0 {
+		c.Add = cmp.Or(c.Add, new(admin.NetworkItems))
+		c.Add.Watches = add
+		c.Mark(&c.Add)
+	}
+	if len(remove) > 0 {
+		c.Remove = cmp.Or(c.Remove, new(admin.NetworkItems))
+		c.Remove.Watches = remove
+		c.Mark(&c.Remove)
+	}
+	return cmp.Or(addErr, removeErr)
 }
 
 func hasLANOptions(r admin.GatewayRoute) bool { return r.HasLANOptions() }
@@ -152,18 +188,22 @@ type deviceSetOptions struct {
 	addresses    []string
 	tags         []string
 	capabilities []string
+	owner, note  string
+	watch        secondsFlag
 	items        deviceItemOptions
 }
 
 func newDeviceSet(e *env) *cobra.Command {
 	var o deviceSetOptions
 	c := &cobra.Command{
-		Use:   "set NETWORK DEVICE",
-		Short: "Change the addresses, tags and capabilities of a device",
+		Use:   "set NETWORK DEVICE...",
+		Short: "Change the owner, note, watch, addresses, tags and capabilities of devices",
 		Long: "set changes only the settings whose flags you give. --add-address, --remove-tag and the like change one item. " +
 			"--address, --tag and --capability replace the whole list; an empty value clears it.",
 		Example: "  rootctl network device set home printer --address 10.20.0.9\n" +
-			"  rootctl network device set home laptop --add-tag department=sales --add-capability admin",
+			"  rootctl network device set home laptop --add-tag department=sales --add-capability admin\n" +
+			"  rootctl network device set home laptop phone --owner ann@example.net\n" +
+			"  rootctl network device set home nas --note \"in the basement\" --watch 10m",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			change, err := o.change(n, cmd.Flags().Changed)
@@ -176,7 +216,7 @@ func newDeviceSet(e *env) *cobra.Command {
 			if slices.ContainsFunc([]string{"tag", "capability"}, cmd.Flags().Changed) {
 				e.change.hint = "--tag and --capability replace the whole list; --add-tag and --add-capability keep it"
 			}
-			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), oneDevice(args[1]), *change)
+			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), deviceArgs{texts: args[1:]}, *change)
 			if err != nil {
 				return err
 			}
@@ -189,6 +229,9 @@ func newDeviceSet(e *env) *cobra.Command {
 	f.BoolVar(&o.bridge, "bridge", false, "let it send and receive frames for other hardware addresses")
 	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE of a tag in the rules; can be repeated")
 	f.StringArrayVar(&o.capabilities, "capability", nil, "name of a capability in the rules; can be repeated")
+	f.StringVar(&o.owner, "owner", "", "person who owns it, or \"nobody\"; a sign-in of the former owner ends")
+	f.StringVar(&o.note, "note", "", "note for operators; an empty one removes it")
+	f.Var(&o.watch, "watch", "report it when it has been offline for so long, such as 10m; \"never\" ends that")
 	o.items.flags(f)
 	return e.changing(c)
 }
@@ -196,8 +239,16 @@ func newDeviceSet(e *env) *cobra.Command {
 func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*admin.DeviceChange, error) {
 	c := &admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Bridge: o.bridge, NoAutoAssign: !o.autoAssign}}
 	markGiven(c.Mark, given, []flagSetting{
-		{"bridge", &c.Bridge}, {"auto-assign", &c.NoAutoAssign}, {"address", &c.Addresses}, {"tag", &c.Tags}, {"capability", &c.Capabilities},
+		{"bridge", &c.Bridge},
+		{"auto-assign", &c.NoAutoAssign},
+		{"address", &c.Addresses},
+		{"tag", &c.Tags},
+		{"capability", &c.Capabilities},
+		{"owner", &c.Owner},
+		{"note", &c.Note},
+		{"watch", &c.WatchSeconds},
 	})
+	c.Owner, c.Note, c.WatchSeconds = admin.ParseOwner(o.owner), strings.TrimSpace(o.note), uint32(o.watch)
 	var err error
 	if c.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP); err != nil {
 		return nil, &userError{err: err, usage: true}
@@ -226,6 +277,15 @@ func describeDevice(n *admin.Network, d *admin.Device) string {
 	}
 	if d.Bridge {
 		parts = append(parts, "a bridge")
+	}
+	if d.Owner != "" {
+		parts = append(parts, "owner "+d.Owner)
+	}
+	if d.WatchSeconds != 0 {
+		parts = append(parts, "an alert after "+admin.SecondsText(d.WatchSeconds)+" offline")
+	}
+	if d.Note != "" {
+		parts = append(parts, fmt.Sprintf("note %q", d.Note))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -69,9 +69,12 @@ listen = ["off"]
 `
 
 // Available reports whether this process may manage services.
-func Available() bool {
+func Available() bool { return Booted() && os.Geteuid() == 0 }
+
+// Booted reports whether systemd runs this machine.
+func Booted() bool {
 	_, err := os.Stat("/run/systemd/system")
-	return err == nil && os.Geteuid() == 0
+	return err == nil
 }
 
 const (

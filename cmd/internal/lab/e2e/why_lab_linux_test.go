@@ -27,16 +27,17 @@ import (
 // whyLab is a cluster of three, and real clients behind NATs, on an internet of namespaces.
 type whyLab struct {
 	*testing.T
-	bin      binaries
-	first    binaries // of the first member
-	dir      string
-	internet *internet.Internet
-	members  []*internet.Site
-	outside  *internet.Site // a server that is in no network
-	clients  []*whyClient
-	network  string // the ID
-	asked    int    // questions so far; each goes to the next member
-	slowest  time.Duration
+	bin       binaries
+	first     binaries // of the first member
+	dir       string
+	internet  *internet.Internet
+	members   []*internet.Site
+	processes [3]*procs.Process // of the members
+	outside   *internet.Site    // a server that is in no network
+	clients   []*whyClient
+	network   string // the ID
+	asked     int    // questions so far; each goes to the next member
+	slowest   time.Duration
 }
 
 type whyClient struct {
@@ -118,7 +119,14 @@ func (l *whyLab) startMember(i int) {
 	const template = "data_dir = %q\nendpoints = [%q]\n[cluster]\naddress = \"%v:9995\"\n[udp]\nworkers = 1\n"
 	config := fmt.Sprintf(template, dir, endpoint, m.IPv4())
 	l.must(os.WriteFile(dir+".toml", []byte(config), 0o600))
-	l.start(m.Machine, l.programsOf(i).rootd(), "-config", dir+".toml")
+	l.runMember(i)
+}
+
+// runMember starts the process of a member that has its data directory.
+func (l *whyLab) runMember(i int) {
+	l.Helper()
+	m := l.members[i]
+	l.processes[i] = l.start(m.Machine, l.programsOf(i).rootd(), "-config", filepath.Join(l.dir, m.Name+".toml"))
 }
 
 // await is [eventually] for conditions that start programs.
