@@ -7,15 +7,17 @@ import (
 )
 
 // clusterTab is the menu item of the pages in [clusterMenu].
-const clusterTab = "/members"
+const clusterTab = "/servers"
 
 func clusterMenu() []item {
 	return []item{
+		{"/servers", "Overview"},
 		{"/members", "Members"},
 		{"/backups", "Backups"},
 		{"/upgrade", "Upgrade"},
 		{"/map", "Map"},
 		{"/planet", "Planet"},
+		{"/peers", "Connections"},
 		{"/tokens", "API tokens"},
 		{"/webhooks", "Webhooks"},
 	}
@@ -31,7 +33,8 @@ type membersData struct {
 func memberList() *page {
 	return &page{
 		path: "/members", template: "members.html", title: "Members", tab: clusterTab, every: 2 * time.Second, show: showMembers,
-		do: map[string]action{"revoke": {everything, revokeJoinToken}},
+		manual: "members.md",
+		do:     map[string]action{"revoke": {everything, revokeJoinToken}},
 	}
 }
 
@@ -63,6 +66,7 @@ func revokeJoinToken(q *request) (string, error) {
 func backupList() *page {
 	return &page{
 		path: "/backups", template: "backups.html", title: "Backups", tab: clusterTab,
+		manual: "backups.md",
 		show: func(q *request) (any, error) {
 			source, err := optional[admin.BackupEditor](q)
 			if err != nil {

@@ -49,11 +49,6 @@ func (m *member) BarPerson(_ context.Context, q *admin.PersonChange) (*admin.Per
 	return &admin.Person{Name: q.Name}, nil
 }
 
-func (m *member) GiveDevice(_ context.Context, q *admin.DeviceOwner) (*admin.DeviceOwner, error) {
-	m.note("give", q.Device, q.Owner)
-	return q, nil
-}
-
 func (m *member) ChangeDevices(_ context.Context, c *admin.DeviceChanges) ([]admin.Device, error) {
 	m.note("device", c.Devices[0].Set, c.Devices[0].Authorized, c.Devices[0].ForSeconds)
 	return nil, nil
@@ -142,7 +137,10 @@ func TestDailyChanges(t *testing.T) {
 		{networks, device, "do=authorize&for=1d", "device [authorized for_seconds] true 86400"},
 		{networks, device, "do=authorize&for=", "device [authorized] true 0"},
 		{networks, device, "do=shut-out&for=1d", "device [authorized] false 0"},
-		{networks, device, "do=give&owner=+ben@example.net", "give 1000000001 ben@example.net"},
+		{
+			networks, device, "do=save&authorized=on&owner=+ben@example.net",
+			"device [name bridge no_auto_assign addresses tags capabilities owner] true 0",
+		},
 		{everything, "/people/ann", "do=shut-out", "bar ann true"},
 		{everything, "/people/ann", "do=readmit", "bar ann false"},
 		{everything, "/people/ann", "do=revoke-made", "revoke children person ann"},

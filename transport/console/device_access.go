@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -22,12 +23,13 @@ type deviceData struct {
 // Title returns the name of the device.
 func (d *deviceData) Title() string { return cmp.Or(d.Device.Name, d.Device.Address.String()) }
 
-// networkDevice is the page of a device in a network: why it is in and until when, its connection, and its settings.
+// networkDevice is the page of a device in a network: its connection, its settings, and why it has access.
 func networkDevice() *page {
 	return &page{
 		path: "/networks/{id}/devices/{address}", template: "device.html", tab: "/devices", show: showDevice,
+		manual: "networks.md#manage-devices",
 		do: map[string]action{
-			"save": {networks, inNetwork(saveDevice)}, "give": {networks, onDevice(giveDevice)},
+			"save":      {networks, onDevice(saveDevice)},
 			"authorize": {networks, onDevice(authorizeFor)}, "shut-out": {networks, onDevice(shutOutDevice)},
 		},
 	}
@@ -80,7 +82,7 @@ func onDevice(run func(*request, *admin.Network, *admin.Device) (string, error))
 }
 
 func authorizeFor(q *request, n *admin.Network, d *admin.Device) (string, error) {
-	seconds, err := admin.ParseSeconds(q.PostForm.Get("for"))
+	seconds, err := readSeconds(q.PostForm, "for")
 	if err != nil {
 		return "", badInput(err)
 	}
@@ -91,29 +93,45 @@ func authorizeFor(q *request, n *admin.Network, d *admin.Device) (string, error)
 	}
 	done := d.Address.String() + " authorized"
 	if seconds != 0 {
-		done += " for " + strings.TrimSpace(q.PostForm.Get("for"))
+		done += " for " + duration(seconds)
 	}
 	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, done)
 }
 
 func shutOutDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	c := admin.DeviceChange{Address: d.Address}
-	c.Mark(&c.Authorized)
-	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, d.Address.String()+" shut out")
+	block(&c)
+	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, d.Address.String()+" blocked")
 }
 
-func giveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
-	source, err := optional[admin.DeviceOwners](q)
-	if err != nil {
-		return "", err
+func saveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
+	f := q.PostForm
+	// The form has all settings. Without the revision, a page that was open for long would undo later changes, such as a deauthorization.
+	c := admin.DeviceChange{Address: d.Address, Owner: admin.ParseOwner(f.Get("owner"))}
+	c.Revision, _ = strconv.ParseUint(f.Get("revision"), 10, 64) // 0: any
+	c.Mark(&c.Name, &c.Bridge, &c.NoAutoAssign, &c.Addresses, &c.Tags, &c.Capabilities)
+	c.Name, c.Note = strings.TrimSpace(f.Get("name")), strings.TrimSpace(f.Get("note"))
+	c.Authorized, c.Bridge, c.NoAutoAssign = f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
+	var addressesErr, tagsErr, capabilitiesErr, watchErr error
+	c.Addresses, addressesErr = admin.ReadAll(admin.SplitWords(f.Get("addresses")), admin.ParseIP)
+	c.Tags, tagsErr = readTags(n, f, "tags")
+	c.Capabilities, capabilitiesErr = admin.ReadAll(admin.SplitWords(f.Get("capabilities")), n.ParseCapability)
+	c.WatchSeconds, watchErr = readSeconds(f, "watch")
+	if err := errors.Join(inField("addresses", addressesErr), tagsErr, inField("capabilities", capabilitiesErr), watchErr); err != nil {
+		return "", badInput(err)
 	}
-	give := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: strings.TrimSpace(q.PostForm.Get("owner"))}
-	if err := q.check(give); err != nil {
-		return "", err
+	if c.Authorized != d.Authorized { // naming a device that is out does not revoke it again
+		c.Mark(&c.Authorized)
 	}
-	given, err := source.GiveDevice(q.recordedAs("give device: "+give.Detail()), give)
-	if err != nil {
-		return "", err
+	if f.Has("owner") && c.Owner != d.Owner {
+		c.Mark(&c.Owner)
 	}
-	return fmt.Sprintf("%s belongs to %s", d.Address, cmp.Or(given.Owner, "nobody")), nil
+	if f.Has("note") && c.Note != d.Note {
+		c.Mark(&c.Note)
+	}
+	if f.Has("watch") && c.WatchSeconds != d.WatchSeconds {
+		c.Mark(&c.WatchSeconds)
+	}
+	done := "Settings of " + cmp.Or(c.Name, d.Address.String()) + " saved"
+	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, done)
 }

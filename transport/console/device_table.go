@@ -25,6 +25,7 @@ type importData struct {
 func deviceImport() *page {
 	return &page{
 		path: "/networks/{id}/import", template: "import.html", tab: "/networks", maxUpload: admin.MaxDeviceTable/3*4 + maxForm,
+		manual: "device-tables.md",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
 			return &importData{networkData: networkData{Network: n, Part: "import"}}, err

@@ -21,7 +21,8 @@ type peersData struct {
 // peerList is the page with all devices that use the root, whether they are in a network or not.
 func peerList() *page {
 	return &page{
-		path: "/peers", template: "peers.html", title: "All that use the root", tab: "/devices",
+		path: "/peers", template: "peers.html", title: "Connections", tab: clusterTab,
+		manual: "clients.md",
 		show: func(q *request) (any, error) {
 			d := &peersData{Search: strings.TrimSpace(q.FormValue("search")), Page: q.FormValue("page"), Old: q.FormValue("old") != ""}
 			s, err := q.Status(q.Context())
@@ -53,6 +54,7 @@ func (d *peerData) Title() string { return d.Address.String() }
 func peerDetails() *page {
 	return &page{
 		path: "/devices/{address}", template: "peer.html", tab: "/devices", every: 2 * time.Second,
+		manual: "steering.md",
 		show: func(q *request) (any, error) {
 			a, err := vl1.ParseAddress(strings.ToLower(q.PathValue("address")))
 			if err != nil {

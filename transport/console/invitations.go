@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -36,20 +35,16 @@ func (d *invitationData) Title() string {
 	return d.networkData.Title()
 }
 
-// Lasts returns for how long the new invitation lets a device in.
-func (d *invitationData) Lasts() string { return span(time.Duration(d.New.ForSeconds) * time.Second) }
+// DeclaredTags returns the tags that an invitation can give.
+func (d *invitationData) DeclaredTags() []string { return declaredTags(d.Networks...) }
 
-// HasTags reports whether an invitation can give tags.
-func (d *invitationData) HasTags() bool {
-	return slices.ContainsFunc(d.Networks, func(n admin.Network) bool { return len(n.Tags) > 0 })
-}
-
-// networkInvitations is the page behind "Add a device".
+// networkInvitations is the page behind "Add device".
 func networkInvitations() *page {
 	return &page{
 		path: "/networks/{id}/invitations", template: "invitations.html", tab: "/networks",
-		show: func(q *request) (any, error) { return showInvitations(q) },
-		do:   map[string]action{"invite": {networks, inNetwork(invite)}, "revoke": {networks, inNetwork(revokeInvitation)}},
+		manual: "invitations.md",
+		show:   func(q *request) (any, error) { return showInvitations(q) },
+		do:     map[string]action{"invite": {networks, inNetwork(invite)}, "revoke": {networks, inNetwork(revokeInvitation)}},
 	}
 }
 
@@ -57,8 +52,9 @@ func networkInvitations() *page {
 func invitationList() *page {
 	return &page{
 		path: "/invitations", template: "invitations.html", tab: "/invitations", narrows: true,
-		show: func(q *request) (any, error) { return showInvitations(q) },
-		do:   map[string]action{"invite": {networks, inChosenNetwork(invite)}, "revoke": {networks, inChosenNetwork(revokeInvitation)}},
+		manual: "invitations.md",
+		show:   func(q *request) (any, error) { return showInvitations(q) },
+		do:     map[string]action{"invite": {networks, inChosenNetwork(invite)}, "revoke": {networks, inChosenNetwork(revokeInvitation)}},
 	}
 }
 
@@ -119,16 +115,17 @@ func invite(q *request, n *admin.Network) (string, error) {
 	f := q.PostForm
 	r := &admin.InvitationRequest{Network: n.ID, Note: strings.TrimSpace(f.Get("note"))}
 	r.Name, r.Ephemeral = strings.TrimSpace(f.Get("name")), f.Has("ephemeral")
+	r.Owner = admin.ParseOwner(f.Get("owner"))
 	r.SiteToSite, r.NoMasquerade, r.SameLAN = f.Has("site-to-site"), f.Has("no-masquerade"), f.Has("same-lan")
 	var usesErr, ttlErr, forErr, tagsErr, gatewayErr error
 	if r.Uses, usesErr = strconv.Atoi(strings.TrimSpace(f.Get("uses"))); usesErr != nil || r.Uses < 1 {
-		usesErr = errors.New("the number of devices must be 1 or more")
+		usesErr = inField("uses", errors.New("the number of devices must be 1 or more"))
 	}
-	r.TTLSeconds, ttlErr = admin.ParseSeconds(f.Get("ttl"))
-	r.ForSeconds, forErr = admin.ParseSeconds(f.Get("for"))
-	r.Tags, tagsErr = admin.ReadAll(admin.SplitTags(f.Get("tags")), n.ParseTag)
+	r.TTLSeconds, ttlErr = readSeconds(f, "ttl")
+	r.ForSeconds, forErr = readSeconds(f, "for")
+	r.Tags, tagsErr = readTags(n, f, "tags")
 	r.GatewayTo, gatewayErr = admin.ReadAll(admin.SplitWords(f.Get("gateway")), admin.ParseRange)
-	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr, gatewayErr); err != nil {
+	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr, inField("gateway", gatewayErr)); err != nil {
 		return "", badInput(err)
 	}
 	source, err := optional[admin.Invitations](q)

@@ -44,6 +44,7 @@ const (
 func worldMap() *page {
 	return &page{
 		path: "/map", template: "map.html", title: "Map", tab: clusterTab, every: time.Second,
+		manual: "steering.md",
 		show: func(q *request) (any, error) {
 			m, err := q.Members(q.Context())
 			if err != nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
@@ -25,8 +24,9 @@ const perPage = 50
 func networkList() *page {
 	return &page{
 		path: "/networks", template: "networks.html", title: "Networks", tab: "/networks", every: 2 * time.Second,
-		show: func(q *request) (any, error) { return q.visibleNetworks() },
-		do:   map[string]action{"create": {networks, createNetwork}},
+		manual: "networks.md#create-a-network",
+		show:   func(q *request) (any, error) { return q.visibleNetworks() },
+		do:     map[string]action{"create": {networks, createNetwork}},
 	}
 }
 
@@ -44,7 +44,7 @@ func createNetwork(q *request) (string, error) {
 	f := q.PostForm
 	name := strings.TrimSpace(f.Get("name"))
 	if name == "" {
-		return "", badInput(errors.New("the network needs a name"))
+		return "", badInput(inField("name", errors.New("the network needs a name")))
 	}
 	c, err := admin.NewNetwork(name, strings.TrimSpace(f.Get("subnet")), f.Has("public"), all)
 	if err != nil {
@@ -63,11 +63,6 @@ func createNetwork(q *request) (string, error) {
 	}
 	q.next = "/networks/" + n.ID.String()
 	return withWarnings(done, n.Warnings), nil
-}
-
-// badInput returns the error for invalid input in a form.
-func badInput(err error) error {
-	return &admin.Error{Status: http.StatusBadRequest, Why: err.Error()}
 }
 
 // networkData is what all pages of a network show.
@@ -110,10 +105,11 @@ func (q *request) shownNetwork() (*admin.Network, error) {
 	return n, err
 }
 
-// networkDevices is the first page of a network. It lists the devices, waiting ones first.
+// networkDevices is the first page of a network. It lists the devices; without filters, the waiting ones come first.
 func networkDevices() *page {
 	return &page{
 		path: "/networks/{id}", template: "network.html", tab: "/networks", every: 2 * time.Second,
+		manual: "networks.md#find-devices",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
 			if err != nil {
@@ -123,11 +119,11 @@ func networkDevices() *page {
 			if d.Rows, err = q.searchDevices(admin.DeviceSearch{Network: n.ID}); err != nil {
 				return nil, err
 			}
-			if d.Rows.Page != "" || n.Waiting == 0 {
+			d.Rows.Tags = declaredTags(*n)
+			if len(d.Rows.Query) > 0 || n.Waiting == 0 {
 				return d, nil
 			}
-			query := &admin.DeviceQuery{Network: n.ID, Search: d.Rows.Search, Waiting: true, Limit: perPage}
-			waiting, err := q.FindDevices(q.Context(), query)
+			waiting, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Waiting: true, Limit: perPage})
 			if err != nil {
 				return nil, err
 			}
@@ -135,51 +131,7 @@ func networkDevices() *page {
 			d.Rows.Devices = append(waiting.Devices, others...)
 			return d, nil
 		},
-		do: map[string]action{
-			"authorize": {networks, changeDevices("%s authorized", authorize)},
-			"shut-out":  {networks, changeDevices("%s shut out", func(c *admin.DeviceChange) { c.Mark(&c.Authorized) })},
-			"forget":    {networks, changeDevices("%s forgotten", func(c *admin.DeviceChange) { c.Forget = true })},
-		},
-	}
-}
-
-func authorize(c *admin.DeviceChange) {
-	c.Authorized = true
-	c.Mark(&c.Authorized)
-}
-
-// changeDevices returns an action that applies one change to all selected devices.
-func changeDevices(done string, change func(*admin.DeviceChange)) func(*request) (string, error) {
-	return func(q *request) (string, error) {
-		id, err := vl2.ParseNetworkID(cmp.Or(q.PostForm.Get("network"), q.PathValue("id")))
-		if err != nil {
-			return "", badInput(err)
-		}
-		if err := q.session.rights.PermitNetwork(id); err != nil {
-			return "", err
-		}
-		c := admin.DeviceChanges{Network: id}
-		for _, text := range admin.SplitWords(q.PostForm["device"]...) {
-			a, err := vl1.ParseAddress(strings.ToLower(text))
-			if err != nil {
-				return "", badInput(fmt.Errorf("%q is not the address of a device: it has ten digits, which zerotier-cli info shows", text))
-			}
-			one := admin.DeviceChange{Address: a}
-			change(&one)
-			c.Devices = append(c.Devices, one)
-		}
-		if len(c.Devices) == 0 {
-			return "", badInput(errors.New("choose at least one device"))
-		}
-		what := c.Devices[0].Address.String()
-		if len(c.Devices) > 1 {
-			what = plural(len(c.Devices), "device", "devices")
-		}
-		text := fmt.Sprintf(done, what)
-		if n, err := q.ShowNetwork(q.Context(), id); err == nil && n.Public && c.Devices[0].Forget {
-			text += ". The network is public, so a device that still runs comes back"
-		}
-		return q.saveDevices(&c, text)
+		do: selectionActions(),
 	}
 }
 
@@ -187,6 +139,7 @@ func changeDevices(done string, change func(*admin.DeviceChange)) func(*request)
 func networkSettings() *page {
 	return &page{
 		path: "/networks/{id}/settings", template: "settings.html", tab: "/networks",
+		manual: "networks.md#addresses-routes-dns",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
 			if err != nil {
@@ -199,7 +152,7 @@ func networkSettings() *page {
 			"save": {networks, saveNetwork},
 			"delete": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 				if q.PostForm.Get("id") != n.ID.String() {
-					return "", badInput(errors.New("to delete the network, write its ID"))
+					return "", badInput(inField("id", errors.New("to delete the network, type its ID")))
 				}
 				done := "Network " + n.Name + " deleted"
 				_, err := q.DeleteNetwork(q.recordedAs("delete network "+n.ID.String()), n.ID)
@@ -220,18 +173,21 @@ func saveNetwork(q *request) (string, error) {
 	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign, &c.DNS)
 	c.Name, c.Public, c.Broadcast = strings.TrimSpace(f.Get("name")), f.Has("public"), f.Has("broadcast")
 	c.Assign = admin.Assign{IPv4: f.Has("ipv4"), IPv6: f.Has("ipv6"), RFC4193: f.Has("rfc4193"), SixPlane: f.Has("6plane")}
-	mtu, err1 := strconv.ParseUint(f.Get("mtu"), 10, 16)
-	limit, err2 := strconv.ParseUint(f.Get("limit"), 10, 32)
-	if err1 != nil || err2 != nil {
-		return "", badInput(errors.New("the largest frame and the multicast limit must be numbers"))
-	}
+	mtu, mtuErr := readNumber(f, "mtu", "the MTU", 16)
+	limit, limitErr := readNumber(f, "limit", "the multicast limit", 32)
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
-	c.Pools, err2 = admin.ReadAll(admin.SplitList(f.Get("pools")), admin.ParsePool)
+	var poolsErr, dnsErr, watchesErr error
+	c.Pools, poolsErr = admin.ReadAll(admin.SplitList(f.Get("pools")), admin.ParsePool)
 	if !slices.Equal(c.Pools, n.Pools) {
 		c.Mark(&c.Pools)
 	}
-	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
-	if err := errors.Join(err2, err, readAdvanced(f, n, c)); err != nil {
+	c.Watches, watchesErr = admin.ReadAll(lines(f.Get("watches")), n.ParseWatch)
+	if f.Has("watches") && !slices.Equal(c.Watches, n.Watches) {
+		c.Mark(&c.Watches)
+	}
+	c.DNS, dnsErr = admin.ParseDNS(strings.Fields(f.Get("dns")))
+	err = errors.Join(mtuErr, limitErr, inField("pools", poolsErr), inField("watches", watchesErr), inField("dns", dnsErr))
+	if err := errors.Join(err, readAdvanced(f, n, c)); err != nil {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
@@ -239,18 +195,23 @@ func saveNetwork(q *request) (string, error) {
 
 // readAdvanced adds the certificate window and the relays to a change if they differ, because older members refuse them.
 func readAdvanced(f url.Values, n *admin.Network, c *admin.Change) (err error) {
-	if text := strings.TrimSpace(f.Get("window")); f.Has("window") && text != n.CertificateWindow() {
+	if text := strings.TrimSpace(f.Get("window")); f.Has("window") && !isPresentWindow(n, text) {
 		if c.Mark(&c.CertificateWindowSeconds); text != "" { // else the default
 			c.CertificateWindowSeconds, err = admin.ParseCertificateWindow(text)
 		}
 	}
 	if err != nil || !f.Has("relays") {
-		return err
+		return inField("window", err)
 	}
 	if c.Relays, err = admin.ParseRelays(f.Get("relays")); !slices.Equal(c.Relays, n.Relays) {
 		c.Mark(&c.Relays)
 	}
-	return err
+	return inField("relays", err)
+}
+
+func isPresentWindow(n *admin.Network, text string) bool {
+	seconds, err := admin.ParseSeconds(text)
+	return err == nil && seconds == n.CertificateWindowSeconds
 }
 
 // lines returns the non-empty lines of a text, trimmed.
@@ -266,6 +227,7 @@ func lines(text string) (all []string) {
 // rulesData is the text of the rules, and what they do to frames between two devices.
 type rulesData struct {
 	Text     string
+	IsDraft  bool // Text is a proposal, and not what the network has
 	From, To string
 	Verdicts []admin.RuleVerdict
 	Mistake  string // why there are no verdicts
@@ -284,10 +246,11 @@ type line struct {
 func networkRules() *page {
 	return &page{
 		path: "/networks/{id}/rules", template: "rules.html", tab: "/networks", show: showRules,
+		manual: "policy.md",
 		do: map[string]action{"save": {networks, inNetwork(func(q *request, n *admin.Network) (string, error) {
 			c, err := n.ParseRulesOrPolicy([]byte(strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n")))
 			if err != nil {
-				return "", badInput(err)
+				return "", badInput(inField("rules", err))
 			}
 			if c.Policy != "" {
 				return q.saveChange(c, "Policy saved. Devices that are online use it within a second")
@@ -305,7 +268,10 @@ func showRules(q *request) (any, error) {
 	d := &networkData{Network: n, Part: "rules"}
 	r := &d.Rules
 	r.Text = input.Escape(n.RulesText(), true) // an earlier release may have stored control characters
-	if q.PostForm.Has("rules") {               // the submitted rules were refused
+	if draft := policyDraft(n); draft != "" {
+		r.Text, r.IsDraft = draft, true
+	}
+	if q.PostForm.Has("rules") { // the submitted rules were refused
 		r.show(n, strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
 		return d, nil
 	}
@@ -356,33 +322,4 @@ func (r *rulesData) show(n *admin.Network, text string) {
 	for i := max(0, r.Line-3); i < min(len(all), r.Line+2); i++ {
 		r.Around = append(r.Around, line{i + 1, all[i], i+1 == r.Line})
 	}
-}
-
-func saveDevice(q *request, n *admin.Network) (string, error) {
-	a, err := vl1.ParseAddress(q.PathValue("address"))
-	if err != nil {
-		return "", badInput(err)
-	}
-	f := q.PostForm
-	// The form has all settings. Without the revision, a page that was open for long would undo later changes, such as a deauthorization.
-	c := admin.DeviceChange{Address: a}
-	c.Revision, _ = strconv.ParseUint(f.Get("revision"), 10, 64) // 0: any
-	c.Mark(&c.Name, &c.Bridge, &c.NoAutoAssign, &c.Addresses, &c.Tags, &c.Capabilities)
-	c.Name, c.Authorized, c.Bridge, c.NoAutoAssign = strings.TrimSpace(f.Get("name")), f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
-	found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Network: n.ID, Search: a.String()})
-	if err != nil {
-		return "", err
-	}
-	if len(found.Devices) != 1 || found.Devices[0].Authorized != c.Authorized { // naming a device that is out does not revoke it again
-		c.Mark(&c.Authorized)
-	}
-	var err1, err2, err3 error
-	c.Addresses, err1 = admin.ReadAll(admin.SplitWords(f.Get("addresses")), admin.ParseIP)
-	c.Tags, err2 = admin.ReadAll(admin.SplitTags(f.Get("tags")), n.ParseTag)
-	c.Capabilities, err3 = admin.ReadAll(admin.SplitWords(f.Get("capabilities")), n.ParseCapability)
-	if err := errors.Join(err1, err2, err3); err != nil {
-		return "", badInput(err)
-	}
-	q.next = "/networks/" + n.ID.String()
-	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, "Settings of device "+a.String()+" saved")
 }

@@ -12,30 +12,35 @@ import (
 	"github.com/rootd/rootd/transport/problem"
 )
 
-// overview is the first page: what is wrong and how to fix it, then the state of the cluster.
+// overview is the page about the servers: what is wrong and how to fix it, then the state of the cluster.
 func overview() *page {
 	return &page{
-		path: "/{$}", template: "overview.html", title: "Overview", tab: "/", every: 2 * time.Second, show: showOverview,
-		do: map[string]action{
-			"authorize": {networks, changeDevices("%s authorized", authorize)},
-			"drain":     {everything, drain(true)},
-			"undrain":   {everything, drain(false)},
-			"lead": {everything, func(q *request) (string, error) {
-				m, err := q.TransferLeadership(q.recordedAs("transfer leadership"), q.PostForm.Get("member"))
-				return done("%s is the leader now", err, func() any { return m.Name })
-			}},
-			"readmit": {everything, func(q *request) (string, error) {
-				member := q.PostForm.Get("member")
-				m, err := q.ReadmitMember(q.recordedAs("readmit member "+member), member)
-				return done("%s starts with an empty log, and catches up", err, func() any { return m.Name })
-			}},
-			"remove": {everything, func(q *request) (string, error) {
-				member := q.PostForm.Get("member")
-				done := member + " is removed from the cluster"
-				_, err := q.RemoveMember(q.recordedAs("remove member "+member), member, admin.RemoveOptions{})
-				return done, err
-			}},
-		},
+		path: "/servers", template: "servers.html", title: "Overview", tab: clusterTab, every: 2 * time.Second, show: showOverview,
+		manual: "problems.md",
+		do:     memberActions(),
+	}
+}
+
+// memberActions are the buttons for members, in their table and beside problems.
+func memberActions() map[string]action {
+	return map[string]action{
+		"drain":   {everything, drain(true)},
+		"undrain": {everything, drain(false)},
+		"lead": {everything, func(q *request) (string, error) {
+			m, err := q.TransferLeadership(q.recordedAs("transfer leadership"), q.PostForm.Get("member"))
+			return done("%s is the leader now", err, func() any { return m.Name })
+		}},
+		"readmit": {everything, func(q *request) (string, error) {
+			member := q.PostForm.Get("member")
+			m, err := q.ReadmitMember(q.recordedAs("readmit member "+member), member)
+			return done("%s starts with an empty log, and catches up", err, func() any { return m.Name })
+		}},
+		"remove": {everything, func(q *request) (string, error) {
+			member := q.PostForm.Get("member")
+			done := member + " is removed from the cluster"
+			_, err := q.RemoveMember(q.recordedAs("remove member "+member), member, admin.RemoveOptions{})
+			return done, err
+		}},
 	}
 }
 
@@ -59,12 +64,38 @@ func drain(on bool) func(*request) (string, error) {
 	}
 }
 
+// clusterHealth is what is wrong with the cluster, and which members are up.
+type clusterHealth struct {
+	Status   *admin.Status
+	Members  *admin.Members // nil: the member has no state yet
+	Problems []banner       // the worst first
+}
+
+func (q *request) clusterHealth() (*clusterHealth, error) {
+	status, err := q.Status(q.Context())
+	if err != nil {
+		return nil, err
+	}
+	members, err := q.Members(q.Context())
+	switch {
+	case err == nil:
+		return &clusterHealth{Status: status, Members: members, Problems: banners(status, members)}, nil
+	case len(status.ListProblems()) > 0:
+		return &clusterHealth{Status: status, Problems: banners(status, new(admin.Members))}, nil
+	}
+	return nil, err
+}
+
+// Headline counts the problems. If none needs action, it calls them notices.
+func (h *clusterHealth) Headline() string {
+	if slices.ContainsFunc(h.Problems, func(b banner) bool { return b.Severity != problem.Info }) {
+		return plural(len(h.Problems), "problem", "problems")
+	}
+	return plural(len(h.Problems), "notice", "notices")
+}
+
 type overviewData struct {
-	Status      *admin.Status
-	Members     *admin.Members // nil: the member has no state yet
-	Problems    []banner
-	Waiting     []admin.FoundDevice
-	More        int             // waiting devices that are not listed
+	*clusterHealth
 	Adoption    *admin.Adoption // nil: no planet is published
 	Up          int
 	Packets     uint64
@@ -85,23 +116,15 @@ type banner struct {
 	Button string
 }
 
-// maxWaiting is how many waiting devices the overview lists.
-const maxWaiting = 5
-
 func showOverview(q *request) (any, error) {
 	ctx := q.Context()
-	d := &overviewData{}
-	var err error
-	if d.Status, err = q.Status(ctx); err != nil {
-		return nil, err
-	}
-	d.Members, err = q.Members(ctx)
-	if err != nil && len(d.Status.ListProblems()) > 0 { // a member without state has nothing else to show
-		d.Problems = banners(d.Status, new(admin.Members))
-		return d, nil
-	}
+	health, err := q.clusterHealth()
 	if err != nil {
 		return nil, err
+	}
+	d := &overviewData{clusterHealth: health}
+	if d.Members == nil { // a member without state has nothing else to show
+		return d, nil
 	}
 	d.Adoption = q.server.adoption.get(ctx)
 	for i := range d.Members.Members {
@@ -114,31 +137,12 @@ func showOverview(q *request) (any, error) {
 	d.Active = q.server.active.get(ctx)
 	d.Clients = sum(d.Active)
 	d.PacketsLine, d.ClientsLine = q.server.trends.lines()
-	d.Problems = banners(d.Status, d.Members)
-	return d, d.networks(q)
-}
-
-// networks counts networks and devices, and lists waiting devices.
-func (d *overviewData) networks(q *request) error {
-	all, err := q.Source.Networks(q.Context())
-	if err != nil {
-		return err
-	}
+	all, err := q.Source.Networks(ctx)
 	d.Networks = len(all)
 	for i := range all {
 		d.Devices += all[i].Authorized
-		d.More += all[i].Waiting
 	}
-	if d.More == 0 {
-		return nil
-	}
-	found, err := q.FindDevices(q.Context(), &admin.DeviceQuery{Waiting: true, Limit: maxWaiting})
-	if err != nil {
-		return err
-	}
-	d.Waiting = found.Devices
-	d.More = max(0, d.More-len(d.Waiting))
-	return nil
+	return d, err
 }
 
 // packets returns the packet rate of all members that are up.
@@ -175,6 +179,7 @@ func banners(status *admin.Status, members *admin.Members) (all []banner) {
 		}
 		all = append(all, b)
 	}
+	slices.SortStableFunc(all, func(a, b banner) int { return a.Severity.Compare(b.Severity) })
 	return all
 }
 
@@ -190,7 +195,8 @@ func voterNames(all *admin.Members) (names []string) {
 // changeList is the page that shows who changed what.
 func changeList() *page {
 	return &page{
-		path: "/changes", template: "changes.html", title: "Changes", tab: "/changes", every: 5 * time.Second,
+		path: "/changes", template: "changes.html", title: "Audit log", tab: "/changes", every: 5 * time.Second,
+		manual: "security.md#the-audit-log",
 		show: func(q *request) (_ any, err error) {
 			d := new(changesData)
 			d.By, d.What = strings.TrimSpace(q.FormValue("by")), strings.TrimSpace(q.FormValue("what"))

@@ -20,7 +20,10 @@ type peopleData struct {
 
 // peopleList is the page with those who have signed in, own a device, or are shut out.
 func peopleList() *page {
-	return &page{path: "/people", template: "people.html", title: "People", tab: "/people", show: showPeople}
+	return &page{
+		path: "/people", template: "people.html", title: "People", tab: "/people", show: showPeople,
+		manual: "sign-in.md",
+	}
 }
 
 func showPeople(q *request) (any, error) {
@@ -59,6 +62,7 @@ func (d *personData) Title() string { return d.Name }
 func personDetails() *page {
 	return &page{
 		path: "/people/{name}", template: "person.html", tab: "/people", show: showPerson,
+		manual: "sign-in.md",
 		do: map[string]action{
 			"shut-out": {everything, barPerson(true)}, "readmit": {everything, barPerson(false)},
 			"revoke-made": {everything, revokeMade(admin.CredentialPerson)},
@@ -101,9 +105,9 @@ func barPerson(barred bool) func(*request) (string, error) {
 			return "", err
 		case !barred:
 			q.next = "/people" // a person without an account or a device has no page any more
-			return p.Name + " may sign in. Devices that were shut out stay out until you authorize them", nil
+			return p.Name + " may sign in. Devices that were blocked stay blocked until you authorize them", nil
 		}
-		done := p.Name + " is shut out, with " + plural(p.Devices, "device", "devices")
+		done := p.Name + " is blocked, with " + plural(p.Devices, "device", "devices")
 		if p.Subject == "" {
 			const warning = "no account has this name, so the person could sign in under another. Disable them at the provider"
 			done = withWarnings(done, []string{warning})

@@ -31,6 +31,7 @@ type planetData struct {
 func planet() *page {
 	return &page{
 		path: "/planet", template: "planet.html", title: "Planet", tab: clusterTab, every: 5 * time.Second,
+		manual: "planet.md",
 		show: func(q *request) (any, error) {
 			p, err := q.Planet(q.Context())
 			if err != nil {

@@ -36,7 +36,8 @@ type gatewayRow struct {
 func networkRoutes() *page {
 	return &page{
 		path: "/networks/{id}/routes", template: "routes.html", tab: "/networks", show: showRoutes,
-		do: map[string]action{"add": {networks, inNetwork(addRoute)}, "remove": {networks, inNetwork(removeRoute)}},
+		manual: "gateways.md",
+		do:     map[string]action{"add": {networks, inNetwork(addRoute)}, "remove": {networks, inNetwork(removeRoute)}},
 	}
 }
 
@@ -103,12 +104,12 @@ func holderOf(devices []admin.Device, ip netip.Addr) *admin.Device {
 func routeOfForm(q *request) (string, error) {
 	target, err := admin.ParseRange(q.PostForm.Get("target"))
 	if err != nil {
-		return "", errors.New("write the destination as a subnet, such as 192.168.1.0/24, or write internet")
+		return "", inField("target", errors.New("write the destination as a subnet, such as 192.168.1.0/24, or write internet"))
 	}
 	via, audience := strings.TrimSpace(q.PostForm.Get("via")), strings.TrimSpace(q.PostForm.Get("for"))
 	switch {
 	case via == "" && audience != "":
-		return "", errors.New("only a route with a gateway can be for some devices")
+		return "", inField("via", errors.New("only a route with a gateway can be for some devices"))
 	case via == "":
 		return target.String(), nil
 	case audience != "":

@@ -113,6 +113,7 @@ type page struct {
 	template  string // file in pages/; "": it shows a [file]
 	title     string
 	tab       string        // the menu item that it belongs to
+	manual    string        // its place in the manual, such as "backups.md#checks"
 	every     time.Duration // how often its live part is refreshed; 0: it has none
 	show      func(*request) (any, error)
 	do        map[string]action // by the form's value "do"
@@ -123,7 +124,8 @@ type page struct {
 
 func pages() []*page {
 	return []*page{
-		overview(), deviceList(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
+		deviceList("/{$}"), deviceList("/devices"), manual(),
+		overview(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
 		networkList(), networkDevices(), networkDevice(), networkRoutes(), networkSettings(), networkServices(), networkRules(),
 		deviceImport(), deviceExport(), networkInvitations(), networkWhy(),
 		memberList(), backupList(), upgradeProgress(), worldMap(), planet(), planetFile(), tokenList(), tokenDetails(), webhookList(),
@@ -153,8 +155,8 @@ func menu(limited bool) []item {
 	if limited {
 		return []item{devices, networks, invitations}
 	}
-	people, cluster := item{"/people", "People"}, item{clusterTab, "Cluster"}
-	return []item{{"/", "Overview"}, devices, networks, people, invitations, cluster, {"/changes", "Changes"}}
+	people, cluster := item{"/people", "People"}, item{clusterTab, "Servers"}
+	return []item{devices, networks, people, invitations, cluster, {"/changes", "Audit log"}}
 }
 
 // file is returned by a page that is a download.
@@ -179,6 +181,7 @@ type request struct {
 	result  any           // what the page shows after an action, instead of a redirect; may be nil
 	attempt admin.Attempt // of a change: see [request.recordedAs]
 	held    *heldChange   // nil: no change waits for its confirmation
+	field   string        // see [view]
 	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
 }
 
@@ -225,11 +228,13 @@ type view struct {
 	Role     string
 	Title    string
 	Tab      string
+	Manual   string // its place in the manual; "": none
 	Path     string // of the page, without the form's values
 	Live     bool
 	Done     string
 	Stale    *admin.Stale
 	Error    *admin.Error
+	Field    string // of the form, that has caused the error; "": unknown
 	Held     *heldChange
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
@@ -244,6 +249,11 @@ func (v *view) Value(field string, otherwise any) any {
 		return v.Form.Get(field)
 	}
 	return otherwise
+}
+
+// Selected reports whether the row of a device was selected in a form that was refused.
+func (v *view) Selected(device string) bool {
+	return v.Held == nil && slices.Contains(v.Form["device"], device)
 }
 
 // Checked returns the submitted state of a checkbox if the form was refused, otherwise the given value.
@@ -464,6 +474,7 @@ func (q *request) parseForm(w http.ResponseWriter, p *page) error {
 
 func (s *Server) refuse(w http.ResponseWriter, q *request, p *page, why error) {
 	e := errorOf(why)
+	q.field = fieldOf(why, q.PostForm)
 	q.sync()
 	q.stale.SetHeader(w.Header())
 	if data, err := p.show(q); err == nil {
@@ -480,9 +491,9 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 }
 
 // layout is the frame that all pages share. It is only cloned, never executed.
-var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html", "pages/parts.html"))
+var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html"))
 
-var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).Parse(`{{define "content"}}<p><a href="/">Back to the overview</a></p>{{end}}{{define "live"}}{{end}}`))}
+var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).Parse(`{{define "content"}}<p><a href="/">Back to the devices</a></p>{{end}}{{define "live"}}{{end}}`))}
 
 func errorOf(err error) *admin.Error {
 	e := &admin.Error{Status: http.StatusInternalServerError, Why: err.Error()}
@@ -505,7 +516,7 @@ func (s *Server) view(q *request, p *page, data any) *view {
 	return &view{
 		Options: &s.logins.o, User: q.session.user, Role: rights.Role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
 		Data: data, Networks: rights.Includes(admin.ConsoleNetworks), All: rights.Includes(admin.ConsoleEverything), Limited: rights.Limited(),
-		Stale: q.stale, Held: q.held,
+		Stale: q.stale, Held: q.held, Field: q.field, Manual: p.manual,
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 func networkServices() *page {
 	return &page{
 		path: "/networks/{id}/services", template: "services.html", tab: "/networks",
+		manual: "services.md",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
 			return &networkData{Network: n, Part: "services"}, err
@@ -34,7 +35,8 @@ func addService(q *request, n *admin.Network) (string, error) {
 		return "", badInput(err)
 	}
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
-		return "", badInput(errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target"))
+		why := errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target")
+		return "", badInput(inField("to", why))
 	}
 	if _, ok := n.Service(s.Name); ok {
 		return "", admin.Refuse("", "service "+s.Name+" already exists", "remove it first")
@@ -79,7 +81,7 @@ func saveServiceTags(q *request) (string, error) {
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
 	c.Mark(&c.ServiceTags)
-	if c.ServiceTags, err = admin.ReadAll(admin.SplitTags(q.PostForm.Get("tags")), n.ParseTag); err != nil {
+	if c.ServiceTags, err = readTags(n, q.PostForm, "tags"); err != nil {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Tags of the services of "+n.Name+" saved")

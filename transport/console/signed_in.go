@@ -61,13 +61,10 @@ func (s *session) permitPage(r *http.Request, p *page) error {
 func (s *Server) guarded(p *page, serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q := s.request(r)
-		switch err := q.session.permitPage(r, p); {
-		case err == nil:
-			serve(w, r)
-		case r.URL.Path == "/" && r.Method == http.MethodGet:
-			http.Redirect(w, r, "/networks", http.StatusSeeOther)
-		default:
+		if err := q.session.permitPage(r, p); err != nil {
 			s.explain(w, q, err)
+			return
 		}
+		serve(w, r)
 	}
 }

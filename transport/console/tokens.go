@@ -10,7 +10,8 @@ import (
 func tokenList() *page {
 	return &page{
 		path: "/tokens", template: "tokens.html", title: "API tokens", tab: clusterTab,
-		show: func(q *request) (any, error) { return q.apiTokens() },
+		manual: "admin-api.md#api-tokens",
+		show:   func(q *request) (any, error) { return q.apiTokens() },
 	}
 }
 
@@ -33,6 +34,7 @@ type tokenData struct {
 func tokenDetails() *page {
 	return &page{
 		path: "/tokens/{name}", template: "token.html", title: "API tokens", tab: clusterTab,
+		manual: "admin-api.md#api-tokens",
 		show: func(q *request) (any, error) {
 			all, err := q.apiTokens()
 			d := &tokenData{Name: q.PathValue("name"), Made: q.madeBy(admin.CredentialAPIToken)}

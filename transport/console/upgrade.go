@@ -33,7 +33,10 @@ type upgradeSource interface {
 
 // upgradeProgress is the page to watch an upgrade. Only rootctl begins one, because it signs the program.
 func upgradeProgress() *page {
-	return &page{path: "/upgrade", template: "upgrade.html", title: "Upgrade", tab: clusterTab, every: 3 * time.Second, show: showUpgrade}
+	return &page{
+		path: "/upgrade", template: "upgrade.html", title: "Upgrade", tab: clusterTab, every: 3 * time.Second, show: showUpgrade,
+		manual: "upgrades.md",
+	}
 }
 
 func showUpgrade(q *request) (any, error) {

@@ -20,7 +20,8 @@ type webhooksData struct {
 func webhookList() *page {
 	return &page{
 		path: "/webhooks", template: "webhooks.html", title: "Webhooks", tab: clusterTab,
-		show: func(q *request) (any, error) { return showWebhooks(q) },
+		manual: "webhooks.md",
+		show:   func(q *request) (any, error) { return showWebhooks(q) },
 		do: map[string]action{
 			"add": {everything, onWebhook(addWebhook)}, "test": {everything, onWebhook(testWebhook)},
 			"rotate": {everything, onWebhook(rotateWebhook)}, "remove": {everything, onWebhook(removeWebhook)},
@@ -79,12 +80,15 @@ func addWebhook(q *request, source webhookSource, name string) (string, error) {
 		}
 	}
 	if len(h.Subjects) == 0 {
-		return "", badInput(errors.New("choose at least one subject"))
+		return "", badInput(errors.New("choose at least one kind of event"))
 	}
 	if err := q.check(h); err != nil {
 		return "", err
 	}
 	if _, err := source.AddWebhook(q.recordedAs("add webhook: "+name), h); err != nil {
+		if strings.Contains(err.Error(), "not a URL") { // the message does not quote the URL, which may hold a secret
+			err = inField("url", err)
+		}
 		return "", err
 	}
 	return "", showSecret(q, name, h.Secret)
@@ -103,7 +107,7 @@ func rotateWebhook(q *request, source webhookSource, name string) (string, error
 
 func testWebhook(q *request, source webhookSource, name string) (string, error) {
 	_, err := source.TestWebhook(q.Context(), name)
-	return "Webhook " + name + " has taken a test event", err
+	return "Webhook " + name + ": the test event was delivered", err
 }
 
 func removeWebhook(q *request, source webhookSource, name string) (string, error) {

@@ -17,7 +17,10 @@ type whyData struct {
 
 // networkWhy is the page that finds out why a device does not reach something.
 func networkWhy() *page {
-	return &page{path: "/networks/{id}/why", template: "why.html", tab: "/networks", show: showWhy}
+	return &page{
+		path: "/networks/{id}/why", template: "why.html", tab: "/networks", show: showWhy,
+		manual: "why.md",
+	}
 }
 
 func showWhy(q *request) (any, error) {
@@ -60,7 +63,7 @@ func (d *whyData) Remedy() item {
 	network := "/networks/" + d.ID.String()
 	switch cause := d.Diagnosis.Cause; {
 	case cause == admin.CauseRule:
-		return item{network + "/rules", "Open the rules"}
+		return item{network + "/rules", "Open the policy"}
 	case cause == admin.CausePlanet:
 		return item{network + "/invitations", "Make an invitation"}
 	case cause == admin.CauseGateway, cause == admin.CauseNoRoute:

@@ -24,7 +24,7 @@ func TestWhy(t *testing.T) {
 	web, l := serve(t, m)
 	c := browser(t, web, l, admin.ConsoleLook)
 	for _, m.name = range hostile {
-		for to, want := range map[string]string{"printer": `/rules">Open the rules`, "nobody": "no device is called nobody"} {
+		for to, want := range map[string]string{"printer": `/rules">Open the policy`, "nobody": "no device is called nobody"} {
 			query := url.Values{"from": {m.name}, "to": {to}}.Encode()
 			status, body := ask(t, c, http.MethodGet, web.URL+example(networkWhy())+"?"+query, nil)
 			if admin.CheckValue(m.name, nil) != nil {

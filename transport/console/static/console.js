@@ -1,4 +1,5 @@
-// Everything works without this file. It updates pages, and asks for confirmation of actions that cannot be undone.
+// Everything works without this file. It updates pages, shows times in the browser's zone, marks the field of an error, and
+// asks for confirmation of actions that cannot be undone.
 'use strict';
 
 // sync makes the children of one element like those of another, and changes only what is different: a button keeps its focus, an open
@@ -13,13 +14,37 @@ function sync(now, next) {
     } else if (a.nodeType !== Node.ELEMENT_NODE) {
       if (a.data !== b.data) a.data = b.data;
     } else {
+      if (a.nodeName === 'INPUT' && a.type !== 'hidden' && a.name === b.name) continue; // it belongs to the user
       for (const {name} of [...a.attributes]) if (name !== 'open' && !b.hasAttribute(name)) a.removeAttribute(name);
-      for (const {name, value} of b.attributes) if (a.getAttribute(name) !== value) a.setAttribute(name, value);
+      for (const {name, value} of b.attributes) if (name !== 'open' && a.getAttribute(name) !== value) a.setAttribute(name, value);
       sync(a, b);
     }
   }
   while (now.childNodes.length > next.childNodes.length) now.lastChild.remove();
 }
+
+const localTime = new Intl.DateTimeFormat(undefined, {dateStyle: 'medium', timeStyle: 'short'});
+
+// localize shows the times below an element in the time zone and the language of the browser.
+function localize(root) {
+  for (const time of root.querySelectorAll('time')) time.textContent = localTime.format(new Date(time.dateTime));
+  for (const element of root.querySelectorAll('[title$=" UTC"]')) {
+    element.title = element.title.replace(/(\d{4}-\d\d-\d\d) (\d\d:\d\d) UTC$/, (text, day, clock) => {
+      const time = new Date(`${day}T${clock}Z`);
+      return isNaN(time) ? text : localTime.format(time);
+    });
+  }
+  return root;
+}
+localize(document);
+
+const deviceBoxes = () => [...document.querySelectorAll('input[type=checkbox][name=device]')];
+
+function countSelection() {
+  const label = document.querySelector('[data-count]');
+  if (label) label.textContent = deviceBoxes().filter(box => box.checked).length + ' selected';
+}
+countSelection();
 
 const live = document.getElementById('live');
 if (live) {
@@ -34,10 +59,11 @@ if (live) {
   };
   const show = () => {
     // Do not move a button that the user is about to press.
-    if (!latest || live.querySelector('button:hover, button:focus-visible, input:focus, select:focus')) return;
+    if (!latest || live.querySelector('button:hover, button:focus-visible, input:not([type=checkbox]):focus, select:focus, td.box:hover')) return;
     const chosen = new Set([...live.querySelectorAll('input:checked')].map(box => box.value));
-    sync(live, parse(latest));
-    for (const box of live.querySelectorAll('input[name=device]')) box.checked = chosen.has(box.value);
+    sync(live, localize(parse(latest)));
+    for (const box of deviceBoxes()) box.checked = chosen.has(box.value);
+    countSelection();
     latest = undefined;
   };
   const listen = () => {
@@ -63,17 +89,44 @@ document.addEventListener('submit', e => {
   if (question && !confirm(question)) e.preventDefault();
 });
 
+document.addEventListener('change', e => {
+  if (e.target.matches('[data-submit]')) e.target.form.requestSubmit();
+});
+
+// A click with Shift selects all rows since the last click.
+let lastBox;
+function selectRange(box, extend) {
+  const boxes = deviceBoxes(), ends = [boxes.indexOf(lastBox), boxes.indexOf(box)];
+  if (extend && ends[0] >= 0) {
+    for (const other of boxes.slice(Math.min(...ends), Math.max(...ends) + 1)) other.checked = box.checked;
+  }
+  lastBox = box;
+}
+
 document.addEventListener('click', e => {
   const menu = document.querySelector('.who[open]');
   if (menu && !menu.contains(e.target)) menu.open = false;
   const all = e.target.closest('input[data-all]');
-  if (all) for (const box of all.closest('form').querySelectorAll('input[name=device]')) box.checked = all.checked;
+  if (all) for (const box of deviceBoxes()) box.checked = all.checked;
+  if (e.target.matches('input[type=checkbox][name=device]')) selectRange(e.target, e.shiftKey);
+  countSelection();
   const copy = e.target.closest('button[data-copy]');
   if (copy) {
     e.preventDefault();
     navigator.clipboard?.writeText(copy.dataset.copy).then(() => { copy.textContent = 'Copied'; });
   }
 });
+
+// Mark the field that has caused an error, and show the message beside it. An update would remove the message from the live part.
+const error = document.getElementById('error');
+const field = error?.dataset.field && [...document.getElementsByName(error.dataset.field)].findLast(f => f.form?.method === 'post');
+if (field && field.type !== 'hidden' && field.type !== 'checkbox') {
+  field.setAttribute('aria-invalid', 'true');
+  field.setAttribute('aria-describedby', error.id);
+  field.closest('details')?.setAttribute('open', '');
+  if (!live?.contains(field) && !field.closest('.row') && !field.dataset.line) field.after(error);
+  field.focus();
+}
 
 // Put the cursor on the line with the error.
 const text = document.querySelector('textarea[data-line]');

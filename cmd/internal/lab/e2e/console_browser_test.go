@@ -41,7 +41,7 @@ func TestConsoleInBrowser(t *testing.T) {
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
-	do("log in", chromedp.Navigate(link), chromedp.WaitVisible("tr.up"))
+	do("log in", chromedp.Navigate(link), chromedp.WaitVisible(".servers .up"))
 	do("make a network", chromedp.Click(`nav a[href="/networks"]`), chromedp.SendKeys("input[name=name]", "home"), chromedp.Click("button[value=create]"), chromedp.WaitVisible(`a[href$="/rules"]`))
 	at, err := chromedp.Run(ctx, chromedp.Location())
 	if err != nil {
@@ -54,10 +54,10 @@ func TestConsoleInBrowser(t *testing.T) {
 	d := devices(t, 1, readPlanet(t, f.Members[1]), f.Members[1].UDP)[0]
 	d.hello(t)
 	eventually(t, "the device is refused", func() bool { code, _ := d.join(t, id); return code == vl1.ErrorAccessDenied })
-	do("let the device in, which appears by itself", chromedp.Click(fmt.Sprintf(`button[value="authorize %s"]`, d.id.Address)), chromedp.WaitVisible(".state.online"))
+	do("let the device in, which appears by itself", chromedp.Click(fmt.Sprintf(`button[value="authorize %s-%s"]`, id, d.id.Address)), chromedp.WaitVisible(".state.online"))
 	d.pushed(t, vl1.VerbNetworkConfig)
 
-	do("look at the members", chromedp.Click(".brand"), chromedp.WaitVisible("tr.up"))
+	do("look at the members", chromedp.Click(`header a[href="/servers"]`), chromedp.WaitVisible("tr.up"))
 	f.Members[2].Kill()
 	do("see a member die", chromedp.WaitVisible("tr.down"))
 	t.Logf("in the browser for %v", time.Since(began).Round(time.Millisecond))

@@ -100,7 +100,7 @@ func TestConsole(t *testing.T) {
 	eventually(t, "the device is refused", func() bool { code, _ := d.join(t, id); return code == vl1.ErrorAccessDenied })
 	eventually(t, "the device waits on the page of the other member", func() bool {
 		_, _, body := get(network, nil)
-		return strings.Contains(body, `value="authorize `+d.id.Address.String())
+		return strings.Contains(body, `value="authorize `+id.String()+"-"+d.id.Address.String())
 	})
 	if status, _, body := get(network, url.Values{"do": {"authorize " + d.id.Address.String()}}); status != http.StatusOK || !strings.Contains(body, "10.9.0.") {
 		t.Errorf("authorize: %d %s", status, body)

@@ -120,7 +120,7 @@ func (b *tab) shows(texts ...string) {
 	}
 }
 
-// job does something from the overview on, and logs the clicks.
+// job does something from the first page on, and logs the clicks.
 func (b *tab) job(name string, steps func()) {
 	b.Helper()
 	b.do(chromedp.Navigate(b.base))
@@ -177,8 +177,20 @@ func (b *tab) inspectPages(prefix string, fill ...string) {
 		if title := b.evaluate("document.title"); !strings.HasSuffix(title, "rootd") || strings.HasPrefix(title, "Not shown") {
 			b.Errorf("%s is not shown: %s", path, b.evaluate("document.body.innerText"))
 		}
-		b.inspect(prefix + strings.NewReplacer("/", "-", "{", "", "}", "", "$", "overview").Replace(page.Path))
+		b.inspect(prefix + strings.NewReplacer("/", "-", "{", "", "}", "", "$", "first").Replace(page.Path))
 	}
+}
+
+// newConsoleSite starts a member with a console, and without a network.
+func newConsoleSite(t *testing.T) *site {
+	t.Helper()
+	s := &site{bin: binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}}
+	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
+		m.TCP = freePort(t).String()
+		m.Env = []string{"ROOTD_PAGES_CHECK=false"}
+		m.Args = append(m.Args, "-console-listen", "127.0.0.1:0")
+	})
+	return s
 }
 
 // TestWeekInBrowser does the jobs of a normal week in a real browser, and checks every page with axe-core.
@@ -187,12 +199,7 @@ func TestWeekInBrowser(t *testing.T) {
 		t.Skip("starts two members and a browser")
 	}
 	t.Parallel()
-	s := &site{bin: binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}}
-	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
-		m.TCP = freePort(t).String()
-		m.Env = []string{"ROOTD_PAGES_CHECK=false"}
-		m.Args = append(m.Args, "-console-listen", "127.0.0.1:0")
-	})
+	s := newConsoleSite(t)
 	b := openTab(t, s.consoleLink(0, "ann", admin.ConsoleEverything))
 	b.inspectPages("empty")
 
@@ -202,28 +209,30 @@ func TestWeekInBrowser(t *testing.T) {
 	laptop := "/networks/" + s.home.String() + "/devices/" + all[0].id.Address.String()
 
 	b.job("invite a guest for a day", func() {
-		b.click(`header a[href="/invitations"]`)
+		b.click(`main a[href="/invitations"]`)
 		b.do(chromedp.SendKeys("input[name=note]", "Visitor on Monday"))
-		b.enter("for", "1d")
-		b.shows("Access ends after 24 h")
+		b.enter("for", "1 day")
+		b.shows("Access ends after 1 day")
 	})
 	b.inspect("invited")
 	link := b.evaluate(`document.querySelector(".qr + pre").textContent`)
 	guest := all[4]
 	s.visitor(0).gets(http.StatusOK, "is in the network", "POST /i/"+filepath.Base(link)+"/redeem", deviceForm(guest, "name", "guest"))
 	b.job("see why a device is in", func() {
-		b.click(`header a[href="/devices"]`)
 		b.click(`th a[href$="` + guest.id.Address.String() + `"]`)
-		b.shows("Why it is in", "invitation ", "Access endsin 2", " h, at ")
+		b.shows("Granted by", "invitation ", "Access endsin 2", " h, at ")
 	})
 	b.job("find a device by its owner, with the keyboard alone", func() {
-		b.load(chromedp.KeyEvent(strings.Repeat(kb.Tab, 4) + kb.Enter))
 		b.do(chromedp.KeyEvent(kb.Tab + kb.Enter)) // the link that skips the menu
-		b.load(chromedp.KeyEvent(strings.Repeat(kb.Tab, 3) + "ann@" + kb.Enter))
+		for range 12 {
+			if b.evaluate(`document.activeElement.name ?? ""`) != "search" {
+				b.do(chromedp.KeyEvent(kb.Tab))
+			}
+		}
+		b.load(chromedp.KeyEvent("ann@" + kb.Enter))
 		b.shows("laptop", "1 device")
 	})
 	b.job("find out why two devices do not reach each other", func() {
-		b.click(`header a[href="/devices"]`)
 		b.click(`th a[href="` + laptop + `"]`)
 		b.click(`a[href*="/why?from="]`)
 		b.enter("to", all[5].id.Address.String())
@@ -240,7 +249,7 @@ func TestWeekInBrowser(t *testing.T) {
 		b.click(`header a[href="/people"]`)
 		b.click(`a[href="/people/ben@example.net"]`)
 		b.click("button[value=shut-out]")
-		b.shows("ben@example.net is shut out, with 1 device")
+		b.shows("ben@example.net is blocked, with 1 device")
 	})
 	if code, _ := all[1].join(t, s.home); code != vl1.ErrorAccessDenied {
 		t.Errorf("the device of a person who is shut out gets %v", code)
@@ -262,12 +271,6 @@ func TestWeekInBrowser(t *testing.T) {
 		b.shows("Route 192.168.1.0/24 through printer added")
 	})
 	s.says("192.168.1.0/24 through router or printer", "network", "show", "home")
-	b.click(`a[href$="/rules"]`)
-	if rules := b.evaluate(`document.querySelector("textarea").value`); !strings.Contains(rules, "not ethertype ipv4") {
-		t.Errorf("the rules of a new network are shown as\n%s", rules)
-	}
-	b.click("button[value=save]")
-	b.shows("rules saved")
 	b.job("let a group reach a printer", func() {
 		b.click(`header a[href="/networks"]`)
 		b.click("th a")
@@ -282,9 +285,10 @@ func TestWeekInBrowser(t *testing.T) {
 	})
 	s.says("no sentence lets laptop reach printer", "network", "rules", "explain", "home", "laptop", "printer", "tcp/9100")
 	b.job("put a device into that group", func() {
-		b.click(`header a[href="/devices"]`)
 		b.click(`th a[href$="` + all[0].id.Address.String() + `"]`)
 		b.enter("tags", "role=staff")
+		b.shows("laptop can now reach printer on tcp/9100")
+		b.click("#held button")
 		b.shows("saved")
 	})
 	b.do(chromedp.Navigate(b.base + "/networks/" + s.home.String() + "/rules?from=laptop&to=printer"))
@@ -296,13 +300,13 @@ func TestWeekInBrowser(t *testing.T) {
 	chat := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { events.Add(1) }))
 	defer chat.Close()
 	b.job("add a webhook, and test it", func() {
-		b.click(`header a[href="/members"]`)
+		b.click(`header a[href="/servers"]`)
 		b.click(`a[href="/webhooks"]`)
 		b.do(chromedp.SendKeys("input[name=name]", "chat"))
 		b.enter("url", chat.URL)
 		b.shows("whsec_")
 		b.click("button[value=test]")
-		b.shows("has taken a test event")
+		b.shows("the test event was delivered")
 	})
 	if events.Load() == 0 {
 		t.Error("the webhook has got no event")
@@ -311,7 +315,8 @@ func TestWeekInBrowser(t *testing.T) {
 
 	s.backUpToBucket()
 	b.job("see that backups are good", func() {
-		b.click(`a[href="/backups"]`)
+		b.click(`header a[href="/servers"]`)
+		b.click(`nav a[href="/backups"]`)
 		b.shows("Restorable up to ", "from s3://backups/alice, also if all members are lost")
 	})
 
@@ -323,12 +328,12 @@ func TestWeekInBrowser(t *testing.T) {
 		relayed, err := s.Admin(1).Relayed(t.Context())
 		return err == nil && len(relayed.Devices) == 1
 	})
-	b.do(chromedp.Navigate(b.base+"/devices?search=printer"), chromedp.WaitReady(`//td[@data-label="Relayed" and .="yes"]`))
+	b.do(chromedp.Navigate(b.base+"/devices?search=printer"), chromedp.WaitReady(".relayed"))
 	b.inspectPages("page", "/networks/{id}/devices/{address}", laptop, "{id}", s.home.String(), "{address}", all[0].id.Address.String(),
 		"/people/{name}", "/people/ann@example.net", "{name}", "ci")
 
 	b.job("revoke a token, and what it has made", func() {
-		b.click(`header a[href="/members"]`)
+		b.click(`header a[href="/servers"]`)
 		b.click(`a[href="/tokens"]`)
 		b.click(`a[href="/tokens/ci"]`)
 		b.click("button[value=revoke]")
@@ -340,7 +345,7 @@ func TestWeekInBrowser(t *testing.T) {
 
 	s.WaitMembers("m1 up voter", "m2 up voter")
 	b.job("watch the members take turns", func() {
-		b.click(`header a[href="/members"]`)
+		b.click(`header a[href="/servers"]`)
 		b.click(`a[href="/upgrade"]`)
 		const beyondTheTest = 10 * time.Minute
 		q := &admin.UpgradeRequest{ID: "0123456789abcdef", Kind: "restart", By: "ann", First: "m2", Settle: beyondTheTest}

@@ -271,6 +271,12 @@ func (b binaries) newMachines(t *testing.T) {
 // save writes an archive from the directory of a stopped member, and returns the hash of its contents.
 func save(t *testing.T, dir, archive, passphrase string) string {
 	t.Helper()
+	return saveAmended(t, dir, archive, passphrase, func(*fsm.FSM) {})
+}
+
+// saveAmended is [save] for a state that amend has changed.
+func saveAmended(t *testing.T, dir, archive, passphrase string, amend func(*fsm.FSM)) string {
+	t.Helper()
 	d, err := datadir.Read(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -283,6 +289,7 @@ func save(t *testing.T, dir, archive, passphrase string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	amend(m)
 	frozen, err := m.Freeze()
 	if err != nil {
 		t.Fatal(err)

@@ -283,7 +283,7 @@ func TestLogins(t *testing.T) {
 		provider.QueueUser(ann)
 		v.gets(http.StatusFound, "", "POST /signin", form("for", tab))
 	}
-	v.gets(http.StatusOK, "Overview", "GET "+callbacks[0], "")
+	v.gets(http.StatusOK, "<h1>Devices</h1>", "GET "+callbacks[0], "")
 	v.gets(http.StatusOK, "Signed in as", "GET "+callbacks[1], "")
 	v.CheckRedirect = nil
 
