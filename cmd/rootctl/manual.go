@@ -43,7 +43,6 @@ var mergedPages = map[string]string{
 
 // internalNames renames the pages on internals whose files have the name of a page for operators.
 var internalNames = map[string]string{
-	"networks": "networks-internals",
 	"steering": "steering-internals",
 	"upstream": "upstream-internals",
 }
