@@ -446,11 +446,24 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 		return
 	}
 	if !at.confirmed.Load() {
-		w.root.noteChange(s)
-		w.challenge(s, at)
-		w.await(s) // another member may have sent the peer here: clients before 1.2.6 arrive with an ECHO
+		w.followNewPath(s, at, p.Verb())
 	} else if s.showsKeptPath(p.Verb()) {
 		w.keeps(s, at)
+	}
+}
+
+// followNewPath follows a packet on a path that is not confirmed.
+func (w *worker) followNewPath(s *session, at *path, verb vl1.Verb) {
+	isRoot := w.isRoot(s.id)
+	// Another root may send from more addresses than a session has paths. Then its answer finds its path replaced, and a challenge of
+	// that answer would begin an exchange without end.
+	if isRoot && verb == vl1.VerbOK {
+		return
+	}
+	w.root.noteChange(s)
+	w.challenge(s, at)
+	if !isRoot && !s.probe.Load() { // these come every few seconds, and would keep the handoff manager awake
+		w.await(s) // another member may have sent the peer here: clients before 1.2.6 arrive with an ECHO
 	}
 }
 
