@@ -50,7 +50,7 @@ var faults = []fault{
 	{"tcp-sleep", "the same, at a device on the TCP relay", needsRealClients, tcpDeviceSleeps},
 	{"client-restart", "a client restarts", needsNothing, clientRestart},
 	{"udp-blocked", "a firewall begins to block UDP at a device that has a TCP relay", needsRealClients, udpBlocked},
-	{"relay-left", "a cluster is killed within seconds after a device has left the TCP relay", needsRealClientsAndBob, relayLeft},
+	{"relay-left", "UDP works again at a device on the TCP relay, and seconds later the relay's cluster is killed", needsRealClientsAndBob, relayLeft},
 	{"shut-out", "a device is shut out, and its partner restarts", needsRealClients, shutOut},
 	{"upstream-new-address", "with an upstream, the server's home router gets a new address", needsIsland, upstreamNewAddress},
 	{"two-at-once", "a fault of a member and a fault of a device, at the same moment", needsNothing, twoAtOnce},
@@ -322,8 +322,8 @@ func udpBlocked(_ context.Context, l *lab) (damage, repair action) {
 // relayLeft judges only the end of the cluster. The fault udp-blocked judges the way to the relay.
 func relayLeft(ctx context.Context, l *lab) (damage, repair action) {
 	d := l.anyDevice(fallsBackToTCP)
-	members := l.cluster(pick(l, []string{alice, bob}))
-	pause := l.between(0, 6)
+	members := l.cluster(l.member(d.relay).cluster)
+	pause := l.between(0, 4)
 	what := fmt.Sprintf("%s, %v after %v", members[0].cluster, pause, d)
 	damage = action{what: what, hold: noticed, do: func() error {
 		l.change(func() {
