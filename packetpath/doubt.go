@@ -123,7 +123,7 @@ func (w *worker) checkPath(c *checks, b *roamBook, e check) {
 		at.missed.Store(doubtAfter)
 		w.revoke(s.id.Address)
 		if !w.trySibling(c, s, at) {
-			w.echoPastRelay(s, at)
+			w.askPastRelay(s, at)
 			w.resetElsewhere(b, s, at)
 		}
 	}

@@ -178,7 +178,7 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 	switch {
 	case r.step == resetAsking && r.triesLeft > 0:
 		w.askBeforeReset(r, at)
-		w.echoPastRelay(r.s, at)
+		w.askPastRelay(r.s, at)
 		return
 	case r.step == resetAsking:
 		at.missed.Store(max(at.missed.Load(), doubtAfter))

@@ -146,8 +146,8 @@ func TestTheDirectPathIsTriedWhenARelayFallsSilent(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		sender.raw(frame(sender, direct, 0))
 		time.Sleep(2 * time.Second)
-		if p := direct.next(); p == nil || p.Verb() != vl1.VerbEcho {
-			t.Errorf("the direct path got %v, want an ECHO", p)
+		if p := direct.next(); p == nil || p.Verb() != vl1.VerbWhois {
+			t.Errorf("the direct path got %v, want a WHOIS", p)
 		}
 	})
 }

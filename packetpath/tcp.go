@@ -91,16 +91,17 @@ func (w *worker) noteRelayOfOtherRoot(s *session, at, before *path) {
 	}
 }
 
-// echoPastRelay sends an ECHO to the former direct path of a client that no longer answers through the relay of another root. Its UDP
+// askPastRelay sends a request to the former direct path of a client that no longer answers through the relay of another root. Its UDP
 // may work again. The client keeps that path open, because it sends each packet over UDP, too. But it does not notice that before it
-// receives something, and no other root may be left to send it.
-func (w *worker) echoPastRelay(s *session, silent *path) {
+// receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
+// drop the ECHO that confirms the path.
+func (w *worker) askPastRelay(s *session, silent *path) {
 	p := s.partners.Load()
 	if p == nil || !w.isAtOtherRoot(silent) {
 		return
 	}
 	if direct := p.beforeRelay.Load(); direct != nil {
-		w.seal(direct.origin, s, w.challengePacket(s))
+		w.seal(direct.origin, s, vl1.AppendWhois(w.packet(s.id.Address, vl1.VerbWhois), w.root.self.Address))
 	}
 }
 
