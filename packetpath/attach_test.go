@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
@@ -358,6 +359,25 @@ func TestKnownPeerOfTheLogNeedsNoHello(t *testing.T) {
 		c.ok(vl1.VerbWhois, id)
 		if n := l.count(packetpath.NewcomersQueued); n != 0 {
 			t.Errorf("%d validations of a known identity", n)
+		}
+	})
+}
+
+func TestOnlyTheMemberInTheLogKeepsAClientWarm(t *testing.T) {
+	inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		// The other member has taken it at the same time, and its entry was the later one.
+		seen := l.nodes[0].root.Stats().Counters[packetpath.KeepWarmSent]
+		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 2, Epoch: 1, V4: c.addr}})
+		time.Sleep(time.Second)
+		out := l.nodes[0].root.NewMessenger()
+		out.Ask(c.id.Address)
+		out.Flush()
+		for began := time.Now(); time.Since(began) < time.Minute; {
+			c.next()
+		}
+		if sent := l.nodes[0].root.Stats().Counters[packetpath.KeepWarmSent] - seen; sent != 0 {
+			t.Errorf("%d keep-alives from the member that the log does not name", sent)
 		}
 	})
 }

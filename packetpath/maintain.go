@@ -230,7 +230,7 @@ func (w *worker) keepWarm(s *session) {
 		return
 	}
 	if w.cold(s, best) {
-		if _, ok := w.elsewhere(s.id.Address, s); !ok {
+		if _, ok := w.elsewhere(s.id.Address, s); !ok && !w.lostToOtherMember(s, best) {
 			w.warm(s, best)
 		}
 	}
@@ -238,6 +238,16 @@ func (w *worker) keepWarm(s *session) {
 	if at := live(s.family(v6), w.now); at != nil && w.cold(s, at) && w.attachedHere(s, v6) {
 		w.warm(s, at)
 	}
+}
+
+// lostToOtherMember reports whether the log has kept a client at another member, which works, although this one has reported it too.
+// A new client may send HELLO to both. It keeps both paths, and would turn to this one whenever a keep-alive from here is the more recent.
+func (w *worker) lostToOtherMember(s *session, at *path) bool {
+	if w.link == nil || !s.settled() || s.observed.since(w.now) <= settleFor || s.relaysHere(w.now) {
+		return false
+	}
+	member := w.memberOf(s.id.Address, !at.addr.Addr().Is4())
+	return member != 0 && member != w.root.member && w.around.hears(member)
 }
 
 // cold reports whether a path needs an ECHO.
