@@ -709,7 +709,10 @@ func (c *Failover) pinOtherFamily(o strandedPeer) {
 	}
 }
 
-// gone returns the endpoints of the failed member that the peer may have used.
+// gone returns the endpoints of the failed member that the peer may have used, for a redirect that gives them a low priority.
+//
+// The first one stands twice. A client gives it the priority of the path that carries the redirect, plus 2, and that may be high from an
+// earlier visit. The first entry removes that path, so the second one replaces the priority with 3.
 func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
 	state := c.w.root.view.State()
 	m, ok := state.Member(o.of.Dead)
@@ -720,7 +723,10 @@ func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
 			}
 		}
 	}
-	return all
+	if len(all) == 0 {
+		return nil
+	}
+	return slices.Insert(all, 0, all[0])
 }
 
 // sendPush sends a redirect on the path near, or through another root if near is nil.
@@ -757,7 +763,7 @@ func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, 
 	if !ok {
 		return nil
 	}
-	var space [2 + 2*maxPorts]vl1.DirectPath
+	var space [3 + 2*maxPorts]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
 		paths = append(paths, redirectPath(ep))
@@ -851,7 +857,7 @@ func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoint
 // priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
 // endpoints from all its sockets, and adds them as further paths.
 func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, offered []netip.AddrPort) {
-	var space [5]vl1.DirectPath
+	var space [6]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
 		paths = append(paths, redirectPath(ep))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -265,6 +266,34 @@ func TestPinsFollowARedirectThatCameLate(t *testing.T) {
 		}
 		if pins := l.sum(packetpath.RescuePins); pins != fsm.RescuePins {
 			t.Errorf("%d pins, want %d", pins, fsm.RescuePins)
+		}
+	})
+}
+
+// A client may still have a path to its new member, with a high priority from an earlier failover. The dead member must not inherit it.
+func TestPinsRemoveTheDeadPathWhateverThePriority(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		other := l.rescuers()
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		dead, successor := l.nodes[0].v4, l.nodes[1].v4
+		l.lose(1)
+		c.relayed(other, time.Second)
+		c.at = l.nodes[1]
+		c.hello(nil)
+		priorities := map[netip.AddrPort]int{dead: 1, successor: 9}
+		for p := c.next(); p != nil; p = c.next() {
+			if p.Verb() != vl1.VerbPushDirectPaths {
+				continue
+			}
+			paths, _ := vl1.DecodePushDirectPaths(p, nil)
+			for _, path := range paths { // as Peer::clusterRedirect does
+				priority := max(1, priorities[successor]) + 2
+				maps.DeleteFunc(priorities, func(_ netip.AddrPort, old int) bool { return old < priority })
+				priorities[path.Endpoint] = priority
+			}
+		}
+		if len(priorities) != 1 || priorities[successor] == 0 {
+			t.Errorf("the client has the paths %v, want only %v", priorities, successor)
 		}
 	})
 }
