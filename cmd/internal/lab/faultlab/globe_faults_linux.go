@@ -49,7 +49,7 @@ func (l *lab) killBusiest(ctx context.Context) error {
 			others++
 		}
 	}
-	l.find(judge.None(l.part, "resets of all devices of a member", total(r.sweeps)))
+	l.find(judge.None(l.part, "resets of all devices of another member", total(r.sweeps)-r.sweeps[m.name]))
 	l.find(judge.None(l.part, "devices that were reset, and had not used the victim", others))
 	l.note("devices that were reset, and had used it", fmt.Sprint(own))
 	return l.awaitWhole(ctx)

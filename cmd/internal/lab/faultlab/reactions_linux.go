@@ -28,6 +28,11 @@ func (l *lab) countReactions(ctx context.Context) (reactions, error) {
 			return r, fmt.Errorf("read the counters of %s: %w", m.name, err)
 		}
 	}
+	for _, cluster := range []string{alice, bob} {
+		if err := retry(ctx, 30*time.Second, func() error { return l.addEpochs(ctx, cluster, r.epochs) }); err != nil {
+			return r, fmt.Errorf("list the members of %s: %w", cluster, err)
+		}
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, d := range l.devices {
@@ -46,12 +51,16 @@ func (r *reactions) addMember(ctx context.Context, m *member) error {
 	}
 	r.sweeps[m.name] = values[0]
 	r.terms[m.cluster] = max(r.terms[m.cluster], values[1])
-	list, err := m.admin.Members(ctx)
+	return nil
+}
+
+func (l *lab) addEpochs(ctx context.Context, cluster string, epochs map[string]int) error {
+	list, err := l.memberList(ctx, cluster)
 	if err != nil {
 		return err
 	}
 	for _, listed := range list.Members {
-		r.epochs[listed.Name] = max(r.epochs[listed.Name], int(listed.Epoch))
+		epochs[listed.Name] = int(listed.Epoch)
 	}
 	return nil
 }
