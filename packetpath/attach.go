@@ -69,7 +69,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 		return
 	}
 	if at != nil {
-		w.noteHello(s)
+		w.noteHello(s, at)
 	}
 	if !w.mayAnswerHello(s, at) && (at == nil || w.root.arrivals == nil || w.arrives(s, w.root.view.State(), at) == notSent) {
 		w.inc(HelloLimited)

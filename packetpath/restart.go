@@ -3,8 +3,9 @@ package packetpath
 // A client that restarts keeps its first port, and chooses the others anew. A partner whose direct path went to one of those goes on
 // using it, and refuses another port of the same address for 19 s. So the partners of such a client are reset.
 //
-// The client does not say that it has restarted. But it sends a HELLO at once, and otherwise only every 225 s. If that HELLO goes to
-// another member, the one that has the partners sees the pulse stop, and the log name the other.
+// The client does not say that it has restarted. But it sends a HELLO at once from all its ports, and otherwise only every 225 s. An early
+// HELLO alone is no proof: a redirect causes one, too, and then the regular one seems early. So it counts only if a port is new. If the
+// HELLO goes to another member, the one that has the partners sees the pulse stop, and the log name the other.
 const (
 	helloEvery  = 224_000 // ms between two HELLOs of a client with a pulse, at least
 	sameHello   = 1_000   // ms within which one HELLO arrives from all sockets
@@ -12,11 +13,15 @@ const (
 )
 
 // noteHello handles a direct HELLO, before it is answered.
-func (w *worker) noteHello(s *session) {
-	if s.partners.Load() == nil || !s.settled() {
+func (w *worker) noteHello(s *session, at *path) {
+	p := s.partners.Load()
+	if p == nil || !s.settled() || !w.testsPaths() {
 		return
 	}
-	if since := w.now - s.lastHello(); since >= sameHello && since < helloEvery && w.testsPaths() {
+	if since := w.now - s.lastHello(); since >= sameHello && since < helloEvery {
+		p.earlyMs.Store(w.now)
+	}
+	if !at.confirmed.Load() && w.now-p.earlyMs.Swap(0) < sameHello {
 		w.retestPartners(s)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// An early HELLO shows that a client has restarted. The members of another root send one every few seconds.
+// An early HELLO from a new port shows that a client has restarted. The members of another root send one every few seconds.
 func TestEarlyHelloResetsPartners(t *testing.T) {
 	for _, fromRoot := range []bool{false, true} {
 		inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
@@ -28,6 +28,12 @@ func TestEarlyHelloResetsPartners(t *testing.T) {
 			partner.reports()
 
 			sender.hello(nil)
+			if reported, _ := partner.reports(); len(reported) != 0 {
+				l.Errorf("after a HELLO from the known port, the partner gets %d HELLOs", len(reported))
+			}
+
+			sender.hello(nil)
+			sender.from("192.0.2.8:40001").hello(nil)
 			if reported, _ := partner.reports(); (len(reported) == 0) != fromRoot {
 				l.Errorf("after a HELLO from a root (%t), the partner gets %d HELLOs", fromRoot, len(reported))
 			}
