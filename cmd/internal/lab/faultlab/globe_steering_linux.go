@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -132,9 +133,11 @@ func (l *lab) watchSteering(ctx context.Context) error {
 	l.note("moves of all devices; after the first 2m0s", fmt.Sprintf("%d; %d", moves, lateMoves))
 	l.judgePing(l.device("tirana"))
 	for _, cluster := range []string{alice, bob} {
-		if err := l.judgeLeader(ctx, cluster); err != nil {
+		f, err := l.judgeLeader(ctx, cluster)
+		if err != nil {
 			return err
 		}
+		l.find(f)
 	}
 	return l.awaitDevices(ctx)
 }
@@ -185,10 +188,10 @@ func (l *lab) voters(ctx context.Context, cluster string) (leader *member, other
 }
 
 // judgeLeader compares the time that the leader of a cluster waits for its quorum with the best choice of as many voters.
-func (l *lab) judgeLeader(ctx context.Context, cluster string) error {
+func (l *lab) judgeLeader(ctx context.Context, cluster string) (judge.Finding, error) {
 	leader, others, err := l.voters(ctx, cluster)
 	if err != nil {
-		return err
+		return judge.Finding{}, err
 	}
 	quorum := func(leader *member, candidates []*member) time.Duration {
 		var roundTrips []time.Duration
@@ -206,11 +209,22 @@ func (l *lab) judgeLeader(ctx context.Context, cluster string) error {
 			best, shortest = m, roundTrip
 		}
 	}
-	l.find(judge.Finding{
+	return judge.Finding{
 		What:   fmt.Sprintf("leader of %s, and its round trip to a quorum of %d voters", cluster, len(others)+1),
 		Result: leader.name + ", " + milliseconds(present),
 		Goal:   fmt.Sprintf("within %v of %s, %s", judge.NearEnough, best.name, milliseconds(shortest)),
 		Missed: present > shortest+judge.NearEnough,
+	}, nil
+}
+
+// awaitLeaders waits until both clusters have placed their leaders, because that is an election, too. It gives up after two minutes.
+func (l *lab) awaitLeaders(ctx context.Context) {
+	_ = retry(ctx, 2*time.Minute, func() error { // the part "steering" reports a leader that stays at a bad place
+		for _, cluster := range []string{alice, bob} {
+			if f, err := l.judgeLeader(ctx, cluster); err != nil || f.Missed {
+				return errors.Join(err, fmt.Errorf("%s: %s", f.What, f.Result))
+			}
+		}
+		return nil
 	})
-	return nil
 }

@@ -175,6 +175,7 @@ func (l *lab) longQueue(ctx context.Context) error {
 
 // randomWeather changes the weather every 20 to 90 s. It has up to three impairments at once, of which one may be a link that is down.
 func (l *lab) randomWeather(ctx context.Context) error {
+	l.awaitLeaders(ctx)
 	began := time.Now()
 	length := l.length(l.weatherFor, 2*time.Minute)
 	defer func() { l.note("length", time.Since(began).Round(time.Second).String()) }()
