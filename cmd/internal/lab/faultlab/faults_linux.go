@@ -50,7 +50,7 @@ var faults = []fault{
 	{"tcp-sleep", "the same, at a device on the TCP relay", needsRealClients, tcpDeviceSleeps},
 	{"client-restart", "a client restarts", needsNothing, clientRestart},
 	{"udp-blocked", "a firewall begins to block UDP at a device that has a TCP relay", needsRealClients, udpBlocked},
-	{"relay-left", "UDP works again at a device on the TCP relay, and seconds later the relay's cluster is killed", needsRealClientsAndBob, relayLeft},
+	{"relay-left", "a TCP relay's cluster is killed just after UDP has come back at its device", needsRealClientsAndBob, relayLeft},
 	{"shut-out", "a device is shut out, and its partner restarts", needsRealClients, shutOut},
 	{"upstream-new-address", "with an upstream, the server's home router gets a new address", needsIsland, upstreamNewAddress},
 	{"two-at-once", "a fault of a member and a fault of a device, at the same moment", needsNothing, twoAtOnce},

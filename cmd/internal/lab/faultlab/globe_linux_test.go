@@ -31,7 +31,8 @@ func TestGlobeIsInTheTable(t *testing.T) {
 	if got := len(slices.Compact(slices.Sorted(slices.Values(machines)))); got != 12+len(globeDevices) {
 		t.Errorf("%d different machines: %v", got, machines)
 	}
-	for _, name := range slices.Concat(machines, asiaAndAustralia, slices.Collect(maps.Keys(misplaced)), slices.Collect(maps.Values(misplaced))) {
+	named := slices.Concat(machines, asiaAndAustralia, slices.Collect(maps.Keys(misplaced)), slices.Collect(maps.Values(misplaced)))
+	for _, name := range named {
 		if _, found := d.cities[name]; !found || !slices.Contains(machines, name) {
 			t.Errorf("%s is not a machine in a city of the table", name)
 		}

@@ -63,7 +63,8 @@ func runModel(ctx context.Context, home string) error {
 	if err != nil {
 		return fmt.Errorf("read the home directory of the model: %w", err)
 	}
-	if o.Sockets, err = m.listen(plan); err != nil {
+	o.Sockets, err = m.listen(plan)
+	if err != nil {
 		return err
 	}
 	if err := m.openTUN(ctx, deviceIP(index)); err != nil {
