@@ -21,7 +21,8 @@ func newDeviceImport(e *env) *cobra.Command {
 		Long: "import reads a table as spreadsheets save it, with commas, semicolons or tabs. " +
 			"It needs a column \"address\" or \"node id\", " +
 			"and also reads name, ip, authorized, owner, note, watch, tags, capabilities, bridge and no_auto_assign. " +
-			"Without the column \"authorized\", it authorizes the devices. Empty cells, and devices that are not in the table, stay as they are.\n\n" +
+			"Without the column \"authorized\", it authorizes the devices. " +
+			"Empty cells, and devices that are not in the table, stay as they are.\n\n" +
 			"If a row is wrong, nothing changes, and every bad row is listed with its cause. A second import of a table changes nothing. " +
 			"A device that was shut out stays out, unless you give --readmit.\n\n" +
 			"rootctl network device list -o csv writes such a table. See also: rootctl help device-tables.",

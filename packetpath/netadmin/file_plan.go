@@ -81,7 +81,8 @@ func (p *filePlan) build(ctx context.Context) (after *fsm.State, err error) {
 	}
 	p.commands = append(p.commands, records...)
 	withoutOwners := len(p.commands)
-	if p.commands, err = p.svc.withOwners(ctx, p.before, p.commands, p.id, p.newOwners()); err != nil {
+	p.commands, err = p.svc.withOwners(ctx, p.before, p.commands, p.id, p.newOwners())
+	if err != nil {
 		if refused, ok := errors.AsType[*OwnerError](err); ok {
 			return nil, badFile(fmt.Errorf("the owner of device %s: %w", refused.Device, refused.Err))
 		}

@@ -18,7 +18,8 @@ type TagWatch struct {
 // ParseWatch reads a tag and a duration, such as "role=server 10m".
 func (n *Network) ParseWatch(text string) (w TagWatch, err error) {
 	tag, duration, _ := strings.Cut(strings.TrimSpace(text), " ")
-	if w.Tag, err = n.FindTag(tag); err != nil {
+	w.Tag, err = n.FindTag(tag)
+	if err != nil {
 		return w, err
 	}
 	w.Seconds, err = ParseSeconds(strings.TrimPrefix(strings.TrimSpace(duration), "after "))

@@ -163,14 +163,16 @@ func deviceList(path string) *page {
 func showDeviceList(q *request) (_ any, err error) {
 	d := new(deviceListData)
 	if !q.session.rights.Limited() {
-		if d.Cluster, err = q.clusterHealth(); err != nil {
+		d.Cluster, err = q.clusterHealth()
+		if err != nil {
 			return nil, err
 		}
 		if d.Cluster.Members == nil { // a member without state has nothing else to show
 			return d, nil
 		}
 	}
-	if d.Networks, err = q.visibleNetworks(); err != nil {
+	d.Networks, err = q.visibleNetworks()
+	if err != nil {
 		return nil, err
 	}
 	if err := d.search(q); err != nil {

@@ -491,9 +491,11 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 }
 
 // layout is the frame that all pages share. It is only cloned, never executed.
-var layout = template.Must(template.New("").Funcs(functions).ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html"))
+var layout = template.Must(template.New("").Funcs(functions).
+	ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html"))
 
-var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).Parse(`{{define "content"}}<p><a href="/">Back to the devices</a></p>{{end}}{{define "live"}}{{end}}`))}
+var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).
+	Parse(`{{define "content"}}<p><a href="/">Back to the devices</a></p>{{end}}{{define "live"}}{{end}}`))}
 
 func errorOf(err error) *admin.Error {
 	e := &admin.Error{Status: http.StatusInternalServerError, Why: err.Error()}

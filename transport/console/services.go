@@ -81,7 +81,8 @@ func saveServiceTags(q *request) (string, error) {
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
 	c.Mark(&c.ServiceTags)
-	if c.ServiceTags, err = readTags(n, q.PostForm, "tags"); err != nil {
+	c.ServiceTags, err = readTags(n, q.PostForm, "tags")
+	if err != nil {
 		return "", badInput(err)
 	}
 	return q.saveChange(c, "Tags of the services of "+n.Name+" saved")

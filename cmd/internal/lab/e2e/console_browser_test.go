@@ -54,7 +54,8 @@ func TestConsoleInBrowser(t *testing.T) {
 	d := devices(t, 1, readPlanet(t, f.Members[1]), f.Members[1].UDP)[0]
 	d.hello(t)
 	eventually(t, "the device is refused", func() bool { code, _ := d.join(t, id); return code == vl1.ErrorAccessDenied })
-	do("let the device in, which appears by itself", chromedp.Click(fmt.Sprintf(`button[value="authorize %s-%s"]`, id, d.id.Address)), chromedp.WaitVisible(".state.online"))
+	do("let the device in, which appears by itself",
+		chromedp.Click(fmt.Sprintf(`button[value="authorize %s-%s"]`, id, d.id.Address)), chromedp.WaitVisible(".state.online"))
 	d.pushed(t, vl1.VerbNetworkConfig)
 
 	do("look at the members", chromedp.Click(`header a[href="/servers"]`), chromedp.WaitVisible("tr.up"))

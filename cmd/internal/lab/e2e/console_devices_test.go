@@ -37,7 +37,8 @@ func TestDevicesInBrowser(t *testing.T) {
 	s.decode(&token, "api-token", "create", "ann", "--role", "networks")
 	base, _, _ := strings.Cut(s.consoleLink(0, "", ""), "/login")
 	b := openTab(t, base+"/login")
-	if _, err := chromedp.Call(b.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}); err != nil {
+	tokyo := emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}
+	if _, err := chromedp.Call(b.ctx, emulation.SetTimezoneOverride, tokyo); err != nil {
 		t.Fatal(err)
 	}
 	b.inspect("login")
@@ -67,7 +68,8 @@ func TestDevicesInBrowser(t *testing.T) {
 		b.shows("10 devices changed")
 	})
 	var given []admin.Device
-	if s.decode(&given, "network", "device", "list", "office", "--owner", "ann@example.net", "--tag", "role=staff"); len(given) != 10 {
+	s.decode(&given, "network", "device", "list", "office", "--owner", "ann@example.net", "--tag", "role=staff")
+	if len(given) != 10 {
 		t.Errorf("%d devices have the owner and the tag", len(given))
 	}
 	b.job("find the devices that have been gone for a week", func() {
@@ -117,7 +119,8 @@ func TestDevicesInBrowser(t *testing.T) {
 	b.inspect("manual")
 
 	s.says("(tablet-09) forgotten", "network", "device", "forget", "office", "--offline-for", "90d", "--yes")
-	if s.decode(&given, "network", "device", "list", "office"); len(given) != 40 {
+	s.decode(&given, "network", "device", "list", "office")
+	if len(given) != 40 {
 		t.Errorf("%d devices are left, want 39 and the one that was refused", len(given))
 	}
 }
@@ -163,8 +166,8 @@ func (s *site) firm() []*device {
 		s.Fatal(err)
 	}
 	restore := procs.StartTest(s.T, procs.Command{Path: s.bin.rootctl(), Args: []string{
-		"init", "--from", archive, "--passphrase-file", passphrase, "--name", "m1", "--endpoint", m.UDP.String(), "--address", m.Cluster.String(),
-		"--data-dir", m.DataDir, "--yes",
+		"init", "--from", archive, "--passphrase-file", passphrase, "--name", "m1", "--endpoint", m.UDP.String(),
+		"--address", m.Cluster.String(), "--data-dir", m.DataDir, "--yes",
 	}})
 	if code, err := restore.Wait(deadline(s.T)); err != nil || code != 0 {
 		s.Fatalf("init --from: exit code %d, %v\n%s", code, err, restore.Output())

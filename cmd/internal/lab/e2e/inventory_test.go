@@ -12,10 +12,12 @@ func TestOwnersInEveryPlace(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
 	s.ctl("network", "rules", "set", "home", saved(t, "tag role is server or guest\n"))
-	table := saved(t, "address,name,owner,note,watch\naa00000001,nas,,in the basement,10 minutes\naa00000002,laptop,Ann,,\naa00000003,phone,,,\n")
+	table := saved(t, "address,name,owner,note,watch\n"+
+		"aa00000001,nas,,in the basement,10 minutes\naa00000002,laptop,Ann,,\naa00000003,phone,,,\n")
 	s.says("3 added", "network", "device", "import", "home", table)
 	s.says("0 added, 0 changed, 3 unchanged", "network", "device", "import", "home", table)
-	s.says("owner ben@example.net", "network", "device", "set", "home", "nas", "phone", "--owner", "Ben@example.net", "--add-tag", "role=server")
+	s.says("owner ben@example.net", "network", "device", "set", "home", "nas", "phone",
+		"--owner", "Ben@example.net", "--add-tag", "role=server")
 	s.says("role=server 1h", "network", "set", "home", "--add-watch", "server 1 hour")
 	s.refuses("choose 3m or more", "network", "device", "set", "home", "nas", "--watch", "1m")
 	s.refuses("did you mean laptop?", "network", "device", "show", "home", "lapotp")
