@@ -287,7 +287,7 @@ func (w *worker) place(s *session, at *path, due bool) {
 				w.take(s, at)
 				return
 			}
-			w.claim(s, at, member, kindClaim)
+			w.claim(s, at, member)
 			w.await(s) // another member may have sent it here, and this view does not show it yet
 		}
 	}
@@ -309,16 +309,20 @@ func (s *session) settled() bool {
 }
 
 // claim asks the member that has a peer to release it.
-func (w *worker) claim(s *session, at *path, member table.MemberID, kind byte) {
+func (w *worker) claim(s *session, at *path, member table.MemberID) {
 	if s.claimed.since(w.now) > claimEvery {
 		s.claimed.set(w.now)
-		w.notifyAbout(member, kind, s.familyOf(at))
+		w.notifyAbout(member, kindClaim, s.familyOf(at))
 	}
 }
 
 // keeps handles a packet that shows which path a client prefers. Old clients send HELLO to all members at random, but ECHO only on
 // paths that they keep, and other requests and relayed packets on the best of these. So the log can follow a client that moved by itself.
 func (w *worker) keeps(s *session, at *path) {
+	// The ECHO of [worker.cannotReceive] often comes right after that of the claiming member, and an old client answers only one a second.
+	if at.doubts.Load() > 0 && s.protocol() < echoUngated {
+		w.repeatChallenge(s, at)
+	}
 	before := at.kept.Swap(w.now)
 	if w.link == nil || w.now-before < keptEvery {
 		return
@@ -332,7 +336,7 @@ func (w *worker) keeps(s *session, at *path) {
 		if s.settled() {
 			w.take(s, at) // it has paths to two members, and uses this one
 		} else {
-			w.claim(s, at, member, kindKept)
+			w.notifyAbout(member, kindKept, s.familyOf(at)) // not limited like a claim: the claims after its HELLOs would leave no room
 		}
 	}
 }
@@ -515,7 +519,11 @@ func (w *worker) arrives(s *session, state *fsm.State, at *path) arrival {
 	if h.Target != w.root.member || h.V6 != v6 {
 		return notSent
 	}
-	s.findMain(endpointOf(&rec, v6))
+	logged := endpointOf(&rec, v6)
+	s.findMain(logged)
+	if logged.Addr() == at.addr.Addr() {
+		at.grantChallenge()
+	}
 	if !w.prove(s, at) {
 		return awaited
 	}

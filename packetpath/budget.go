@@ -20,6 +20,14 @@ func (at *path) earn(bytes int) {
 	}
 }
 
+// grantChallenge pays for one challenge on the path of a peer that another member hands over. Its address has answered that member. Clients
+// before 1.6 answer one ECHO a second, from all members together, and send too little to pay for the repetitions.
+func (at *path) grantChallenge() {
+	if !at.confirmed.Load() && at.credit.Load() < challengeLen {
+		at.earn(challengeLen)
+	}
+}
+
 // saveBudget makes what is left of the current packet the credit of its path, which is not confirmed.
 func (w *worker) saveBudget(at *path) {
 	at.earn(w.budget)
