@@ -308,12 +308,18 @@ func (s *session) settled() bool {
 	return v&0xffffffff >= settled || v != 0 && byte(v>>32) <= introduces
 }
 
-// claim asks the member that has a peer to release it.
+// claim asks the member that has a peer to release it. It says whether the client keeps this path, whichever packet has caused the claim:
+// the random HELLOs of an old client may use up all claims.
 func (w *worker) claim(s *session, at *path, member table.MemberID) {
-	if s.claimed.since(w.now) > claimEvery {
-		s.claimed.set(w.now)
-		w.notifyAbout(member, kindClaim, s.familyOf(at))
+	if s.claimed.since(w.now) <= claimEvery {
+		return
 	}
+	s.claimed.set(w.now)
+	kind := kindClaim
+	if w.now-at.kept.Load() <= keptShorter {
+		kind = kindKept
+	}
+	w.notifyAbout(member, kind, s.familyOf(at))
 }
 
 // keeps handles a packet that shows which path a client prefers. Old clients send HELLO to all members at random, but ECHO only on
@@ -336,7 +342,7 @@ func (w *worker) keeps(s *session, at *path) {
 		if s.settled() {
 			w.take(s, at) // it has paths to two members, and uses this one
 		} else {
-			w.notifyAbout(member, kindKept, s.familyOf(at)) // not limited like a claim: the claims after its HELLOs would leave no room
+			w.claim(s, at, member)
 		}
 	}
 }
