@@ -78,7 +78,7 @@ func TestAThirdMemberTellsALinkFromAMember(t *testing.T) {
 }
 
 // With 30 % loss in each direction, members are silent for seconds now and then.
-func TestLossDoesNotBreakAPath(t *testing.T) {
+func TestLossIsNoFailure(t *testing.T) {
 	oneThread(t)
 	synctest.Test(t, func(t *testing.T) {
 		m, a, _ := streamed(t)
@@ -96,7 +96,7 @@ func TestLossDoesNotBreakAPath(t *testing.T) {
 			}
 		}
 		if broken > looks/10 {
-			t.Errorf("the path was broken at %d of %d looks", broken, looks)
+			t.Errorf("the loss counted as a failure at %d of %d looks", broken, looks)
 		}
 	})
 }

@@ -14,7 +14,8 @@ import (
 // take, and how large they may be.
 //
 // Probes are sent once per interval. While an echo is overdue they are sent in each turn of the maintenance loop. So a
-// block is detected after 1 to 2 intervals, and so is the end of a block. On a path that loses packets, it takes more probes.
+// block is detected after 1 to 2 intervals, and so is the end of a block. Relays leave a broken path at once, but that does not
+// mean that the member has failed: see mayBeLoss.
 //
 // Size: probes of all usual packet sizes are sent at the same time, and the largest one that is answered counts. Smaller
 // ones need no further tries, and it makes no difference whether a large one was refused by the system, refused by a router
@@ -38,6 +39,7 @@ type path struct {
 
 	works     bool
 	mark      uint32 // sequence when works changed
+	recovered uint32 // sequence of the last probe of the last failure
 	changedAt int64  // link's clock at that time
 	breaks    int    // how often the path broke with less than steadyTime in between
 
@@ -61,9 +63,9 @@ const (
 	recentTrips = 32               // number of round trips for RTT.Min
 	recentTime  = 32 * time.Second // older ones do not count, except the one before the last
 
-	lostProbes   = 4                // this many lost probes in a row mean that a path without loss is broken
-	mostProbes   = 24               // the same, however much the path loses
-	recentProbes = 48               // a path is broken, too, if fewer than a third of this many are answered
+	lostProbes   = 4                // this many lost probes in a row mean that the path is broken
+	recentProbes = 16               // so does the loss of more than half of this many; judge counts them in a uint16
+	mostProbes   = 24               // this many lost probes in a row are a failure, however much the path loses
 	inFlight     = 4                // the latest probes do not count as lost, because they may still be answered
 	firstStreak  = 4                // echoes in a row after which a broken path is used again
 	maxStreak    = 32               // the same for a path that breaks repeatedly
@@ -113,6 +115,9 @@ func (p *path) echo(sequence uint32, sent, now int64) {
 	if sequence == 0 || behind >= 64 || p.answered&(1<<behind) != 0 || sent < 0 || rtt < 0 {
 		return
 	}
+	if history := p.history(); p.echoAt == 0 || history.Failed(lostProbes, mostProbes) && int(behind) < history.Missed() {
+		p.recovered = sequence - 1 // the probes before were lost to a failure, and say nothing about the line
+	}
 	p.answered |= 1 << behind
 	p.echoAt = now
 	if p.srtt == 0 {
@@ -144,16 +149,16 @@ func (p *path) rtt() RTT {
 	return r
 }
 
-// history returns the probes since the path began to work. The path is locked.
+// history returns the probes since the last failure. The path is locked.
 func (p *path) history() loss.History {
-	return loss.History(^p.answered & (1<<min(p.sequence-p.mark, 64) - 1))
+	return loss.History(^p.answered & (1<<min(p.sequence-p.recovered, 64) - 1))
 }
 
-// mayBeLoss reports whether the path has missed too few probes to count as broken.
+// mayBeLoss reports whether the loss on the path explains the probes that it is missing.
 func (p *path) mayBeLoss() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.works && !p.history().Failed(lostProbes, mostProbes)
+	return p.echoAt > 0 && !p.history().Failed(lostProbes, mostProbes)
 }
 
 // settled reports whether the path works, its last probe was answered, and its size needs no probes.
@@ -180,10 +185,8 @@ func (p *path) judge(now int64, interval time.Duration) (hurry bool) {
 	silence := time.Duration(now - p.echoAt)
 	missed := bits.TrailingZeros64(p.answered)
 	if p.works {
-		// With less loss than this, TCP would stall for seconds on the same line, and serve relayed packets worse.
-		answers := bits.OnesCount64(p.answered >> inFlight & (1<<recentProbes - 1))
-		lossy := p.sequence-p.mark >= recentProbes+inFlight && answers < recentProbes/3
-		if lossy || p.history().Failed(lostProbes, mostProbes) && silence > 2*interval+p.srtt+4*p.mdev {
+		lossy := p.sequence-p.mark >= recentProbes+inFlight && bits.OnesCount16(uint16(p.answered>>inFlight)) < recentProbes/2
+		if lossy || missed >= lostProbes && silence > 2*interval+p.srtt+4*p.mdev {
 			if time.Duration(now-p.changedAt) > steadyTime {
 				p.breaks = 0
 			}
