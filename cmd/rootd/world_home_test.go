@@ -42,12 +42,7 @@ type home struct {
 	relayed bool                        // the last answer came through a root
 }
 
-// addHome starts a client of a version family behind a NAT.
-func (w *world) addHome(number int, family string, nat sim.NATKind, v6 bool) *home {
-	w.Helper()
-	return w.addHomeIn(0, number, family, nat, v6)
-}
-
+// addHomeIn starts a client of a version family behind a NAT.
 func (w *world) addHomeIn(city, number int, family string, nat sim.NATKind, v6 bool) *home {
 	w.Helper()
 	fam, err := client.FamilyByName(family)

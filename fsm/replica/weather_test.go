@@ -13,7 +13,7 @@ import (
 
 func TestWayOfAHeartbeat(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
-	ago := func(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
+	ago := func(seconds int) time.Time { return now.Add(-time.Duration(seconds) * time.Second) }
 	for _, c := range []struct {
 		name    string
 		contact followerContact
