@@ -160,9 +160,20 @@ func deviceChanges(n *network.Network, old, next *network.Device) (c changes) {
 		case next == nil && d.Field != network.FieldState: // the settings of a removed device do not matter
 		case old == nil && d.Field == network.FieldName: // the name has a column of its own
 		case d.Field == network.FieldIdentity && (d.Before == "" || d.After == ""): // a device gets its identity when it first connects
+		case d.Field == network.FieldState:
+			d.BriefBefore, d.BriefAfter = stateInJSON(d.BriefBefore), stateInJSON(d.BriefAfter)
+			c.add(d)
 		default:
 			c.add(d)
 		}
 	}
 	return c
+}
+
+// stateInJSON returns the value that released versions have for a state of a device.
+func stateInJSON(state string) string {
+	if state == admin.DeviceBlocked {
+		return "shut out"
+	}
+	return state
 }

@@ -21,7 +21,7 @@ import (
 func newBackupConfirmKey(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "confirm-key [FILE|-]",
-		Short: "Show the cluster that you hold its recovery key",
+		Short: "Prove to the cluster that you have its recovery key",
 		Long: "confirm-key checks that your copy of the recovery key opens the backups, and ends the reminder in rootctl status. " +
 			"Use the copy that you would use after a disaster. The file in the data directory does not count, because it is lost with the server.\n\n" +
 			"Without FILE, it asks you to paste the line that begins with AGE-SECRET-KEY, or reads standard input. " +
@@ -34,7 +34,7 @@ func newBackupConfirmKey(e *env) *cobra.Command {
 			}
 			s, err := e.confirmKey(cmd.Context(), file)
 			return e.print(s, err, func() {
-				e.printf("The backups are sealed to this key. The cluster has noted that you hold it.\n")
+				e.printf("This key decrypts the backups. The cluster has recorded that you have it.\n")
 				e.printBackupNotes(s)
 			})
 		},

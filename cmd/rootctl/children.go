@@ -86,6 +86,6 @@ func checkCascade(v *admin.Invitation) error {
 	return &userError{
 		what: plural(unrecorded, "device", "devices") + " of this invitation may still be in: " +
 			"before feature level 5, a device did not record its invitation",
-		hint: "rootctl changes --by 'invitation " + v.ID + "' lists them; shut them out with rootctl network device deauthorize",
+		hint: "rootctl changes --by 'invitation " + v.ID + "' lists them; block them with rootctl network device deauthorize",
 	}
 }

@@ -40,9 +40,9 @@ func newInit(e *env) *cobra.Command {
 	var o initOptions
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make a root: identity, planet, signing key, the first member of a cluster",
+		Short: "Create a root: identity, planet, signing key, the first member of a cluster",
 		Long: "init makes the data directory of a root: its identity, a planet that names it, the key that signs the planet, and the certificate " +
-			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it serves.\n\n" +
+			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it is running.\n\n" +
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
 			"To replace a zerotier-one that is the root of your devices, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
 			"the planet, the moons, the addresses of the devices and the networks of the controller. It changes nothing there. rootd contacts these devices when it starts, so they " +
@@ -305,7 +305,7 @@ func chooseEndpoints(given []string, port uint16) (endpoints []netip.AddrPort, w
 func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upgrades string, warnings []string) {
 	switch {
 	case d.Created:
-		e.printf("Made a root in %s\n\n", d.Path)
+		e.printf("Done: created a root in %s\n\n", d.Path)
 	case keyAdded:
 		e.printf("%s already holds a root; its signing key was added. If rootd runs, restart it\n\n", d.Path)
 	default:
@@ -329,48 +329,56 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upg
 	}
 }
 
-const portsHint = "If there is a firewall, open the ports that rootctl help ports lists."
+const portsHint = "If this machine has a firewall, open the ports that this command lists: rootctl help ports"
 
 // printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
 func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, recoveryKey string) {
-	flags, settings := from.listen()
-	switch {
+	if running {
+		e.printf("\nrootd is running as the service %s.\n%s\n", e.instance.Unit(), portsHint)
+	}
+	e.printf("\nNext:\n")
+	switch flags, settings := from.listen(); {
 	case running:
-		e.printf("\nIt serves, as the service %s.\n", e.instance.Unit())
-		e.printf("%s\n", portsHint)
-		e.printf("\nNext:\n  1. a network:      rootctl network create home\n")
-	case settings != "":
-		e.printf("\nNext:\n  1. start it:       %s%s\n", e.startCommand(), flags)
-		e.printf("                     for systemctl, first set in rootd.toml: %s\n", settings)
+		e.printStep(1, "Create a network:", e.commandLine("network create home"))
+	case settings != "" && e.startsAsService():
+		e.printStep(1, "Set "+settings+" in rootd.toml. Then start rootd:", e.startCommand())
 	default:
-		e.printf("\nNext:\n  1. start it:       %s\n", e.startCommand())
+		e.printStep(1, "Start rootd:", e.startCommand()+flags)
 	}
 	switch {
 	case given && from.isHome && from.planetInUse:
-		e.printf("  2. devices:        change nothing, they have this planet. rootd contacts %s when it starts\n",
+		e.printf("  2. Change nothing on the devices: they have this planet. rootd contacts %s when it starts.\n",
 			plural(from.peers.Count, "device", "devices"))
 	case given:
-		e.printf("  2. devices:        change nothing on those that have this planet; others need the file %s\n", filepath.Join(d.Path, datadir.FilePlanet))
+		e.printf("  2. Change nothing on devices that have this planet. Others need the file %s\n",
+			filepath.Join(d.Path, datadir.FilePlanet))
 	case len(from.moonEndpoints()) > 0:
-		e.printf("  2. devices:        change nothing on those that orbit the moon. rootd contacts %s when it starts\n",
+		e.printf("  2. Change nothing on devices that orbit the moon. rootd contacts %s when it starts.\n",
 			plural(from.peers.Count, "device", "devices"))
 	case from.foreignPlanet() != "":
-		e.printf("  2. its devices:    they use other roots. To leave them as they are: rootctl upstream set %s\n", from.foreignPlanet())
-		e.printf("                     Or give each the planet of this root: rootctl planet install\n")
+		e.printStep(2, "Your devices use other roots. To leave them as they are:", e.commandLine("upstream set "+shellWord(from.foreignPlanet())))
+		e.printf("     Or install this root's planet file on each, with the script of rootctl planet install.\n")
 	case running:
-		e.printf("  2. its devices:    rootctl network invite home; they must reach TCP port %d, too\n", e.webPort())
+		e.printStep(2, fmt.Sprintf("Add a device. It must reach TCP port %d of this machine:", e.webPort()), e.commandLine("network invite home"))
 	default:
-		e.printf("  2. on each device: paste what this prints: rootctl planet install --for linux (or macos, windows)\n")
+		e.printStep(2, "Create a network, and add a device:", e.commandLine("network create home"), e.commandLine("network invite home"))
 	}
 	if from != nil && len(from.networks) > 0 {
-		e.printf("     its networks:   rootd takes over %s with the same IDs and addresses\n", plural(len(from.networks), "network", "networks"))
+		e.printf("     rootd takes over %s with the same IDs and addresses.\n", plural(len(from.networks), "network", "networks"))
 	}
 	if recoveryKey != "" {
-		e.printf("  3. keep safe:      %s opens the backups: move it off this machine.\n"+
-			"                     rootctl status says what they still need\n", recoveryKey)
+		e.printStep(3, "Move "+recoveryKey+" off this machine: a restore needs it. Then check your copy:", e.commandLine("backup confirm-key"))
 	} else if d.SigningKey != nil && d.Created {
-		e.printf("  3. keep safe:      copies of identity.secret, planet.key and ca.key, offline. Without them, every\n" +
-			"                     device must be changed by hand after a disaster\n")
+		e.printf("  3. Keep offline copies of identity.secret, planet.key and ca.key. If you lose this machine without them,\n" +
+			"     you must set up every device again.\n")
+	}
+}
+
+// printStep prints a numbered step. Each command has a line of its own, so that it can be pasted.
+func (e *env) printStep(number int, text string, commands ...string) {
+	e.printf("  %d. %s\n", number, text)
+	for _, command := range commands {
+		e.printf("       %s\n", command)
 	}
 }
 

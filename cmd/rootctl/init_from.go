@@ -292,20 +292,21 @@ func (e *env) showFounding(f *restored) error {
 		}
 		e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
 		if f.Running {
-			e.printf("  1. look at it:       rootctl status; it serves, as the service %s\n", e.instance.Unit())
+			e.printStep(1, "rootd is running as the service "+e.instance.Unit()+". Check it:", e.commandLine("status"))
 		} else {
-			e.printf("  1. start it:         %s\n", e.startCommand())
+			e.printStep(1, "Start rootd:", e.startCommand())
 		}
 		if f.Join != "" {
-			e.printf("  2. more members:     this line serves %s, each with an empty data directory:\n\n  sudo rootctl join %s\n\n",
-				plural(f.lostMembers()-1, "machine", "machines"), f.Join)
+			machines := plural(f.lostMembers()-1, "machine", "machines")
+			e.printf("  2. To add the other members again, run this command on %s, each with an empty data directory:\n\n", machines)
+			e.printf("  sudo rootctl join %s\n\n", f.Join)
 		} else {
-			e.printf("  2. for each machine: rootctl token create here, then rootctl join there, in an empty data directory\n")
+			e.printStep(2, addMembersStep, e.commandLine("token create"))
 		}
 		if f.Backups != "" {
-			e.printf("  3. backups go on:    to %s; see rootctl backup status\n", f.Backups)
+			e.printf("  3. Check that the backups go on, to %s: rootctl backup status\n", f.Backups)
 		} else {
-			e.printf("  3. turn backups on:  they are off; see rootctl backup set --help\n")
+			e.printf("  3. Backups are off. To turn them on, see rootctl backup set --help\n")
 		}
 		e.printRecoveryPlanetStep(4, &f.Planet)
 	})

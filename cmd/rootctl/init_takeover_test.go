@@ -84,7 +84,7 @@ func TestInitTakesOverAZerotierOne(t *testing.T) {
 		dir := t.TempDir()
 		out := initIn(t, dir, "--identity", identity)
 		for _, want := range []string{
-			"-listen 0.0.0.0:19993,[::]:19993", "change nothing, they have this planet", "2 devices", "1 file in", "takes over 1 network ", "moon not taken over: " + filepath.Join(home, "moons.d/000000000000000a.moon"),
+			"-listen 0.0.0.0:19993,[::]:19993", "Change nothing on the devices: they have this planet", "2 devices", "1 file in", "takes over 1 network ", "moon not taken over: " + filepath.Join(home, "moons.d/000000000000000a.moon"),
 		} {
 			if !strings.Contains(out, want) {
 				t.Errorf("the output of init lacks %q:\n%s", want, out)

@@ -311,10 +311,12 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		endpoints = rootEndpoints(d.Planet, d.Identity.Identity)
 	}
 	table := e.output != "json"
-	keys, _ := program.ReadKeys(d.Path)   // a damaged file counts as none
-	if table && o.planShown && !founded { // a second cluster has a new root, which the plan does not show
-		e.printf("\nDone: this machine is member %s, ID %d.\n", d.Meta.Name, d.Meta.Member)
-	} else if table {
+	keys, _ := program.ReadKeys(d.Path) // a damaged file counts as none
+	if table {
+		e.printf("Done: this machine is member %s, ID %d.\n", d.Meta.Name, d.Meta.Member)
+	}
+	if table && (!o.planShown || founded) { // a second cluster has a new root, which the plan does not show
+		e.printf("\n")
 		e.fields(
 			"member", fmt.Sprintf("%s, ID %d", d.Meta.Name, d.Meta.Member),
 			"cluster", d.Meta.ClusterLabel()+" "+d.Meta.Cluster,
@@ -334,7 +336,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 			return err
 		}
 	} else if !running && table {
-		e.printf("\nNext: start it:  %s\n", e.startCommand())
+		e.printf("\nNext, start rootd:\n  %s\n", e.startCommand())
 	}
 	result := joinResult{
 		DataDir: d.Path, Member: d.Meta.Member, Name: d.Meta.Name, Cluster: d.Meta.Cluster, Root: d.Identity.Address, Address: d.Meta.Address,
@@ -363,6 +365,11 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 	e.printMembers(m)
 	if !founded {
 		e.planetHint(ctx, d.Planet)
+		if len(m.Members) == 2 {
+			e.printf("\nNext, add a third member, so that any one can fail:\n  %s\n", e.commandLine("token create"))
+		} else {
+			e.printf("\nNext, check the cluster:\n  %s\n", e.commandLine("status"))
+		}
 		return nil
 	}
 	status, err := e.rootd().Status(ctx)
@@ -370,7 +377,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		return err
 	}
 	e.printProblems(status.ListProblems())
-	e.printf("\nThis is the second cluster. For its further members, run rootctl token create here.\n")
+	e.printf("\nThis is the second cluster. To add a member to it:\n  %s\n", e.commandLine("token create"))
 	return nil
 }
 

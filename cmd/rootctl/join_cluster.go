@@ -59,5 +59,5 @@ func (e *env) awaitPartner(ctx context.Context) error {
 	}) {
 		return nil
 	}
-	return &userError{what: "this cluster serves, but is not connected with the first", err: why, hint: "open the cluster port (TCP) between them; rootctl second-cluster status shows the result"}
+	return &userError{what: "this cluster is running, but is not connected with the first", err: why, hint: "open the cluster port (TCP) between them; rootctl second-cluster status shows the result"}
 }

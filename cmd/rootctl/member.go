@@ -70,11 +70,12 @@ func (e *env) printMembers(m *admin.Members) {
 // printFailovers prints the failovers of the last hour.
 func (e *env) printFailovers(all []admin.Rescue) {
 	for _, r := range all {
-		what := r.Member + " died"
+		what := r.Member + " stopped"
 		if r.Restored {
 			what = "restored"
 		}
-		e.printf("rescue: %s %s with %s: %s here, %s elsewhere, %s wait, %s given up\n", what, ago(e.now(), r.At), plural(r.Peers, "device", "devices"),
+		e.printf("failover: %s %s with %s: %s moved here, %s to other members, %s on the way, %s not reached\n",
+			what, ago(e.now(), r.At), plural(r.Peers, "device", "devices"),
 			count(r.Arrived), count(r.Elsewhere), count(r.Waiting), count(r.GivenUp))
 	}
 }

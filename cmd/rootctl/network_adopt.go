@@ -39,7 +39,7 @@ func newNetworkAdopt(e *env) *cobra.Command {
 			"First stop that zerotier-one permanently: two controllers with one identity contradict each other. adopt skips networks that already exist here, so you can run it again.\n\n" +
 			"From ZeroTier Central, adopt reads the API at " + adopt.LegacyCentral + " or " + adopt.NewCentral + ", " +
 			"or the JSON of networks and members that you have saved. It changes nothing at Central. Such a network gets a new ID, " +
-			"so adopt prints a line that moves its devices: see rootctl network move.",
+			"so adopt prints a command that moves its devices: see rootctl network move.",
 		Example: "  rootctl network adopt /var/lib/zerotier-one --dry-run\n  rootctl network adopt /var/lib/zerotier-one\n" +
 			"  rootctl network adopt " + adopt.LegacyCentral + " --token-file token.txt\n  rootctl network adopt network.json members.json",
 		Args: wantArgs("DIR..."),

@@ -179,7 +179,7 @@ func (e *env) printCentralAdoptions(ctx context.Context, results []centralAdopti
 			e.printf("\n")
 			e.printMove(r.Move)
 		case r.ID != 0 && !r.canMove:
-			e.note("next: write the rules of %s; then rootctl network move %[1]s prints the line for its devices", r.ID)
+			e.note("next: write the rules of %s; then rootctl network move %[1]s prints the command for its devices", r.ID)
 		}
 	}
 	e.note("note: the MAC address of each device changes with the ID of its network.")

@@ -48,7 +48,7 @@ func chooseUpstream(
 			fix += "\nOr leave the devices as they are, and become a guest on their planet: rootctl upstream set " + planet.Path
 		}
 	}
-	e.note("warning: %s.\nA device that uses other roots never reaches this controller: it gets no changes, and you cannot shut it out.\n%s",
+	e.note("warning: %s.\nA device that uses other roots never reaches this controller: it gets no changes, and you cannot block it.\n%s",
 		strings.Join(reasons, ", and "), fix)
 	return nil, nil //nolint:nilnil // the operator has not chosen one
 }

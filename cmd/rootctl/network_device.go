@@ -44,9 +44,9 @@ func deviceState(d *admin.Device) string {
 	case d.Prepared:
 		return "prepared"
 	case d.Lapsed:
-		return "access ended"
+		return "expired"
 	}
-	return "shut out"
+	return "blocked (shut out)" // scripts look for the second term, which is also in the name of the command "person shut-out"
 }
 
 // accessEnd returns when a device leaves its network, or "".
@@ -257,7 +257,7 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 				} else if !was.Authorized {
 					return "was not authorized"
 				}
-				return "shut out"
+				return "blocked"
 			})
 		},
 	}

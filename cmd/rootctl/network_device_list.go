@@ -59,7 +59,7 @@ func (o *deviceFilter) check(n *admin.Network) error {
 		}
 	}
 	o.OfflineSeconds, o.State = int(o.offlineFor), strings.ToLower(o.State)
-	if o.State == "shut out" || o.State == "shut-out" { // as the table shows it
+	if o.State == "shut out" || o.State == "shut-out" { // the former name
 		o.State = admin.DeviceBlocked
 	}
 	if _, err := n.FindTag(o.Tag); o.Tag != "" && err != nil {

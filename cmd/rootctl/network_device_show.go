@@ -18,7 +18,7 @@ type shownDevice struct {
 func newDeviceShow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "show NETWORK DEVICE",
-		Short:             "Show a device, why it is in, and why it has each tag",
+		Short:             "Show a device, and what has granted its access and its tags",
 		Example:           "  rootctl network device show home laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
@@ -35,7 +35,7 @@ func newDeviceShow(e *env) *cobra.Command {
 					return
 				}
 				e.printf("\n")
-				for r, row := range rows(e, shown.Reasons, "RIGHT", "WHY", "UNTIL") {
+				for r, row := range rows(e, shown.Reasons, "RIGHT", "GRANTED BY", "UNTIL") {
 					until := "no end"
 					if !r.Until.IsZero() {
 						until = stamp(r.Until)
@@ -69,7 +69,7 @@ func newDeviceGive(e *env) *cobra.Command {
 		Use:   "give NETWORK DEVICE PERSON|nobody",
 		Short: "Give a device to another person",
 		Long: "give changes the owner of a device, which keeps its name and its addresses. The sign-in of the former owner ends, with its tags. " +
-			"The new owner can sign the device in, also if it was shut out with the former one.",
+			"The new owner can sign the device in, also if it was blocked with the former one.",
 		Example:           "  rootctl network device give office laptop ben@example.net",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {

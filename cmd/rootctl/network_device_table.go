@@ -24,7 +24,7 @@ func newDeviceImport(e *env) *cobra.Command {
 			"Without the column \"authorized\", it authorizes the devices. " +
 			"Empty cells, and devices that are not in the table, stay as they are.\n\n" +
 			"If a row is wrong, nothing changes, and every bad row is listed with its cause. A second import of a table changes nothing. " +
-			"A device that was shut out stays out, unless you give --readmit.\n\n" +
+			"A blocked device stays blocked, unless you add --readmit.\n\n" +
 			"rootctl network device list -o csv writes such a table. See also: rootctl help device-tables.",
 		Example: "  rootctl network device import home devices.csv --dry-run\n  rootctl network device import home devices.csv",
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
@@ -41,7 +41,7 @@ func newDeviceImport(e *env) *cobra.Command {
 			return e.completeNetworks()(cmd, args, typed)
 		},
 	}
-	c.Flags().BoolVar(&readmit, "readmit", false, "also authorize devices that were shut out")
+	c.Flags().BoolVar(&readmit, "readmit", false, "also authorize blocked devices")
 	return e.changing(c)
 }
 

@@ -42,10 +42,10 @@ func newNetworkInvite(e *env) *cobra.Command {
 	var tags, capabilities, ranges []string
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
-		Short: "Print one line that lets a device into a network",
-		Long: "invite prints a line for Linux and macOS, one for Windows, and a link for phones. The line installs the planet unless the upstream serves the device, joins, is let in, " +
+		Short: "Print an install command that adds a device to a network",
+		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link for phones. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
-			"Devices must reach TCP port 443 of this member. Anybody who has the line can use it, and the cluster cannot show it again.",
+			"Devices must reach TCP port 443 of this member. Anybody who has the command can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +
 			"  rootctl network invite home --gateway 192.168.7.0/24\n" +
 			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",
@@ -194,7 +194,7 @@ func newInvitationRevoke(e *env) *cobra.Command {
 			q := &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade}
 			v, err := e.rootd().RevokeInvitation(cmd.Context(), q)
 			err = e.print(v, err, func() {
-				e.printf("invitation %s is %s; it has let %s in: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
+				e.printf("invitation %s is %s; it has authorized %s: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
 				if v.Cascade != nil {
 					e.printf("what it has given ends for %s\n", plural(v.Cascade.Ended, "device", "devices"))
 				}

@@ -16,10 +16,10 @@ func newNetworkMove(e *env) *cobra.Command {
 	var q admin.InvitationRequest
 	c := &cobra.Command{
 		Use:   "move NETWORK",
-		Short: "Print one line that moves devices here from a network of another controller",
-		Long: "move prints the line that adopt prints for a network of ZeroTier Central. On a device that is authorized here, the line leaves " +
+		Short: "Print a command that moves devices here from a network of another controller",
+		Long: "move prints the command that adopt prints for a network of ZeroTier Central. On a device that is authorized here, the command leaves " +
 			"the old network, joins this one with the same settings, and goes back if this one does not come up. It goes on if its SSH " +
-			"session breaks. It lets no device in, so one line serves all. device list shows who has not moved yet.",
+			"session breaks. It authorizes no device, so all devices can use the same command. device list shows who has not moved yet.",
 		Example:           "  rootctl network move office\n  rootctl network move office --from 8056c2e21c000001 --ttl 90d",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) (err error) {
@@ -38,7 +38,7 @@ func newNetworkMove(e *env) *cobra.Command {
 			line, err := e.moveLine(cmd.Context(), q)
 			return e.print(line, err, func() {
 				if q.DryRun {
-					e.printf("The line would move authorized devices from %s to %s.\nNothing was changed (--dry-run).\n", line.MovesFrom, n.ID)
+					e.printf("The command would move authorized devices from %s to %s.\nNothing was changed (--dry-run).\n", line.MovesFrom, n.ID)
 				} else {
 					e.printMove(line)
 				}
@@ -47,7 +47,7 @@ func newNetworkMove(e *env) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&from, "from", "", "ID of the old network (default: the one that it was adopted from)")
-	c.Flags().Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long the line can be used (default: 30d)")
+	c.Flags().Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long the command can be used (default: 30d)")
 	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no line")
 	return c
 }
@@ -70,7 +70,7 @@ func (e *env) moveLine(ctx context.Context, q admin.InvitationRequest) (*admin.N
 }
 
 func (e *env) printMove(v *admin.NewInvitation) {
-	e.printf("This line moves authorized devices from %s to %s, until %s (invitation %s).\n", v.MovesFrom, v.Network, stamp(v.Expires), v.ID)
+	e.printf("This command moves authorized devices from %s to %s, until %s (invitation %s).\n", v.MovesFrom, v.Network, stamp(v.Expires), v.ID)
 	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)
 	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
 	e.printf("\nOn a phone, leave %s, and follow this page:\n\n  %s\n\n", v.MovesFrom, v.Link)
@@ -82,7 +82,7 @@ func (e *env) printMove(v *admin.NewInvitation) {
 // noteOwnPlanet warns before the first device loses the roots that it has.
 func (e *env) noteOwnPlanet(ctx context.Context) {
 	if u, err := e.rootd().Upstream(ctx); err == nil && u.Planet == nil {
-		e.note("note: the line gives each device the planet of this cluster, which ends its other networks at Central. " +
+		e.note("note: the command installs this cluster's planet file on each device, which ends its other networks at Central. " +
 			"To keep their planet, first run rootctl upstream set.")
 	}
 }
@@ -96,6 +96,6 @@ func (e *env) noteUnmoved(n *admin.Network, devices []admin.Device) {
 		}
 	}
 	if unmoved > 0 {
-		e.note("%s not moved yet: rootctl network move %s prints the line", plural(unmoved, "device has", "devices have"), n.ID)
+		e.note("%s not moved yet: rootctl network move %s prints the command", plural(unmoved, "device has", "devices have"), n.ID)
 	}
 }

@@ -17,7 +17,7 @@ func newServiceInstall(e *env) *cobra.Command {
 		Short: "Print a script that makes a Linux device use the names of a network",
 		Long: "install prints a script to paste into a terminal of a Linux device with systemd-resolved. It adds a systemd unit that " +
 			"sends the network's domain and its reverse names to the DNS service, also after a reboot. " +
-			"Other names are looked up as before. The script tests the result, and prints the line that undoes it.\n\n" +
+			"Other names are looked up as before. The script tests the result, and prints the command that undoes it.\n\n" +
 			"Run it again if the domain or the address of the DNS service changes. Other systems need no script.",
 		Example:           "  rootctl network service install home\n  rootctl network service install home | ssh root@laptop sh",
 		ValidArgsFunction: e.completeNetworks(),

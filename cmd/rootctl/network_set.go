@@ -48,7 +48,7 @@ func newNetworkSet(e *env) *cobra.Command {
 	f.StringVar(&o.name, "name", "", "name that devices show")
 	f.BoolVar(&o.public, "public", false, "authorize every device that knows the ID; --public=false: only authorized ones")
 	f.BoolVar(&o.broadcast, "broadcast", true, "carry Ethernet broadcasts, as for DHCP; ARP works without")
-	f.Uint16Var(&o.mtu, "mtu", 2800, "largest frame in bytes, 1280 to 10000")
+	f.Uint16Var(&o.mtu, "mtu", 2800, "MTU in bytes, 1280 to 10000")
 	f.Uint32Var(&o.multicastLimit, "multicast-limit", 32, "largest number of devices that one multicast reaches; 0: none, which stops ARP")
 	f.StringSliceVar(&o.assign, "assign", nil, "addresses that devices get automatically: ipv4 and ipv6 from the pools, rfc4193, 6plane")
 	f.StringArrayVar(&o.routes, "route", nil, "range of the network, or a route as for --add-route; can be repeated")

@@ -29,7 +29,7 @@ func newPeerList(e *env) *cobra.Command {
 		Long: "list prints all devices in the log, in no particular order.\n\n" +
 			"PLANET is current, old or unknown, by the device's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
 			"elsewhere (another member serves it), unconfirmed (it has not answered yet), silent (it has stopped answering), " +
-			"unknown (its member does not answer) or log (it has not been heard lately). " +
+			"unknown (its member does not answer) or log (it has not been seen lately). " +
 			"It adds cloned if two machines use the identity. " +
 			"The addresses are the present ones, from the member that serves the device. With -o json, the output is one array.",
 		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n" +
@@ -163,7 +163,7 @@ func (e *env) printPredictions(n *admin.NAT) {
 		return
 	}
 	e.printf("\n")
-	for p, row := range rows(e, n.Predictions, "PARTNER", "OUTCOME", "DETAIL") {
+	for p, row := range rows(e, n.Predictions, "PEER", "OUTCOME", "DETAIL") {
 		row(p.Partner.String(), p.Outcome, p.Text())
 	}
 }

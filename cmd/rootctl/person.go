@@ -9,12 +9,12 @@ import (
 func newPerson(e *env) *cobra.Command {
 	list := &cobra.Command{
 		Use:     "list",
-		Short:   "List the people who have signed in, own a device, or are shut out",
+		Short:   "List the people who have signed in, own a device, or are blocked",
 		Example: "  rootctl person list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := e.rootd().People(cmd.Context())
 			return e.print(all, err, func() {
-				for p, row := range rows(e, all, "PERSON", "DEVICES", "AUTHORIZED", "SHUT OUT", "SIGNED IN") {
+				for p, row := range rows(e, all, "PERSON", "DEVICES", "AUTHORIZED", "BLOCKED", "SIGNED IN") {
 					row(p.Name, count(p.Devices), count(p.Authorized), yesNo(p.Barred), stamp(p.SignedIn))
 				}
 			})
@@ -23,19 +23,19 @@ func newPerson(e *env) *cobra.Command {
 	readmit := &cobra.Command{
 		Use:     "readmit PERSON",
 		Short:   "Let a person sign in again",
-		Long:    "readmit allows sign-ins again. The devices that were shut out stay out, until you authorize, give or forget them.",
+		Long:    "readmit allows sign-ins again. Blocked devices stay blocked until you authorize, give or forget them.",
 		Example: "  rootctl person readmit ben@example.net",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := e.rootd().BarPerson(cmd.Context(), &admin.PersonChange{Name: args[0]})
 			return e.print(p, err, func() {
-				e.printf("%s may sign in; devices that were shut out stay out, until you authorize, give or forget them\n", p.Name)
+				e.printf("%s may sign in; blocked devices stay blocked until you authorize, give or forget them\n", p.Name)
 				if p.Subject == "" && p.Devices == 0 {
-					e.note("warning: rootd knows no account or device of this name; rootctl person list shows who is still shut out")
+					e.note("warning: rootd knows no account or device of this name; rootctl person list shows who is still blocked")
 				}
 			})
 		},
 	}
-	return group("person", "List and shut out the people who sign in",
+	return group("person", "List and block the people who sign in",
 		"A person is an account at the provider, and owns the devices that they have signed in.", list, newPersonShutOut(e), readmit)
 }
 
@@ -50,8 +50,8 @@ func newPersonShutOut(e *env) *cobra.Command {
 	var cascade bool
 	c := &cobra.Command{
 		Use:   "shut-out PERSON",
-		Short: "Shut out all devices of a person, and refuse their sign-ins",
-		Long: "shut-out revokes the devices of a person in all networks, and ends their logins. Their account stays out, whatever its address " +
+		Short: "Block all devices of a person, and refuse their sign-ins",
+		Long: "shut-out revokes the devices of a person in all networks, and ends their logins. Their account stays blocked, whatever its address " +
 			"becomes. PERSON is an e-mail address, or a name from person list. An address that has not signed in yet is refused from now on. " +
 			cascadeHelp,
 		Example: "  rootctl person shut-out ben@example.net\n  rootctl person shut-out eve@example.net --cascade",
@@ -63,7 +63,7 @@ func newPersonShutOut(e *env) *cobra.Command {
 			}
 			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialPerson, Name: q.Name}, cascade, nil)
 			return e.print(shutOutPerson{p, children}, err, func() {
-				if e.printf("%s is shut out, with %s\n", p.Name, plural(p.Devices, "device", "devices")); p.Subject == "" {
+				if e.printf("%s is blocked, with %s\n", p.Name, plural(p.Devices, "device", "devices")); p.Subject == "" {
 					e.note("warning: rootd knows no account with this name, so the person could sign in under another; disable them at the provider")
 				}
 				e.printChildren(children)

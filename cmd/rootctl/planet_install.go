@@ -22,9 +22,9 @@ func newPlanetInstall(e *env) *cobra.Command {
 	var system string
 	c := &cobra.Command{
 		Use:   "install [FILE|current|-]",
-		Short: "Print a script that gives a device the planet",
+		Short: "Print a script that installs the planet file on a device",
 		Long: "install prints a script to paste into a terminal of the device. It keeps the old planet, installs the new one, restarts ZeroTier, and waits until " +
-			"the root answers. It also prints the line that undoes all this. It can run again at any time.\n\n" +
+			"the root answers. It also prints the command that undoes all this. It can run again at any time.\n\n" +
 			"The script finds ZeroTier as a package, a snap, a container, and on OpenWrt.\n\n" +
 			"For android and ios, install prints a link, its QR code, and the planet as text. " +
 			"ZeroTier's apps take these from version 1.16.0 on.",

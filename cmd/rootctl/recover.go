@@ -106,6 +106,8 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	return e.showRecovery(r)
 }
 
+const addMembersStep = "For each further member, create a token, and use it on a machine with an empty data directory:"
+
 func (e *env) showRecovery(r *restore.Recovery) error {
 	return e.print(r, nil, func() {
 		if !r.Done {
@@ -117,8 +119,8 @@ func (e *env) showRecovery(r *restore.Recovery) error {
 			e.printf(" The old log is in %s.", r.Kept)
 		}
 		e.printf("\n\nNext:\n")
-		e.printf("  1. start rootd:      systemctl start rootd, or rootd -data-dir %s\n", r.DataDir)
-		e.printf("  2. for each machine: rootctl token create here, then rootctl join there, with an empty data directory\n")
+		e.printStep(1, "Start rootd:", e.startAgainCommand())
+		e.printStep(2, addMembersStep, e.commandLine("token create"))
 		e.printRecoveryPlanetStep(3, &r.Planet)
 	})
 }
@@ -146,11 +148,11 @@ func (e *env) printRecovery(r *restore.Recovery, sources *recovery.Restore) {
 func (e *env) printRecoveryPlanetStep(n int, p *restore.Planet) {
 	switch {
 	case !p.Changes:
-		e.printf("  %d. nothing to do for devices: the planet does not change\n", n)
+		e.printf("  %d. Devices need no change: the planet does not change\n", n)
 	case p.Signed:
-		e.printf("  %d. devices get the new planet (%s) from any of its roots that they still reach; the file is in the data directory\n", n, planetChange(p))
+		e.printf("  %d. Devices get the new planet (%s) from any of its roots that they still reach; the file is in the data directory\n", n, planetChange(p))
 	default:
-		e.printf("  %d. publish a planet (%s) with rootctl planet prepare, sign, publish: the signing key is not on this machine\n", n, planetChange(p))
+		e.printf("  %d. Publish a planet (%s) with rootctl planet prepare, sign, publish: the signing key is not on this machine\n", n, planetChange(p))
 	}
 }
 

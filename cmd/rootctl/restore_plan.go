@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/snapshot/restore"
 )
 
-const readmitUsage = "authorize devices again that were shut out after the restored moment"
+const readmitUsage = "authorize devices again that were blocked after the restored moment"
 
 // intent returns what the flags and the kind of a source say about the wanted state.
 func (o *sourceOptions) intent(s *sourced) restore.Intent {
@@ -34,7 +34,7 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 	until := exactStamp(p.Takes.Time)
 	if len(p.Newer) == 0 {
 		e.printf("! the state ends at %s, and no later copy was found: "+
-			"any later change is lost, and if a device was shut out by one, it gets in again\n", until)
+			"any later change is lost, and if a device was blocked by one, it gets in again\n", until)
 	}
 	for _, newer := range p.Newer {
 		e.printf("! the state ends at %s; it lacks changes that %s has in history %s, up to %s\n",
@@ -56,9 +56,9 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 }
 
 var endingTexts = map[restore.Kind]string{
-	restore.KindDevice:       "devices stay out, unless you add --readmit",
+	restore.KindDevice:       "devices stay blocked, unless you add --readmit",
 	restore.KindDeniedDevice: "devices stay denied at the root, unless you add --readmit",
-	restore.KindPerson:       "people stay shut out",
+	restore.KindPerson:       "people stay blocked",
 	restore.KindToken:        "API tokens are not valid, as in the later copy",
 	restore.KindInvitation:   "invitations are not valid, as in the later copy",
 	restore.KindCA:           "the CA was replaced later, and does not sign again",

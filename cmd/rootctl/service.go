@@ -6,7 +6,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +21,7 @@ import (
 type startFlag struct{ on bool }
 
 func (s *startFlag) add(c *cobra.Command) {
-	c.Flags().BoolVar(&s.on, "start", false, "install rootd as a service of systemd if no package has, start it, and wait until it serves "+
+	c.Flags().BoolVar(&s.on, "start", false, "install rootd as a service of systemd if no package has, start it, and wait until it is running "+
 		"(default: yes for root, unless --data-dir is given, or a script gives --name, --endpoint or --address)")
 }
 
@@ -39,7 +41,7 @@ func (e *env) startService(ctx context.Context) error {
 		return nil
 	}
 	var err error
-	if e.isServiceDir() && systemd.Available() {
+	if e.startsAsService() {
 		err = e.instance.Install(ctx, func() (string, error) { return findRootd("") })
 	}
 	if err == nil {
@@ -63,12 +65,50 @@ func (e *env) startFirstMember(ctx context.Context, d *datadir.Dir) error {
 	return err
 }
 
-// startCommand returns how an operator starts rootd.
+// startsAsService reports whether systemd is the way to run the data directory.
+func (e *env) startsAsService() bool { return e.isServiceDir() && systemd.Available() }
+
+// startCommand returns the command that starts rootd, ready to be pasted.
 func (e *env) startCommand() string {
-	if e.instance != "" {
+	switch {
+	case !e.startsAsService():
+		return "rootd -data-dir " + shellWord(e.dataDir)
+	case e.instance != "": // only --start installs the configuration of an instance
 		return "run this command again with --start"
 	}
-	return "systemctl enable --now rootd, or rootd -data-dir " + e.dataDir
+	return "sudo systemctl enable --now rootd"
+}
+
+// startAgainCommand returns the command that starts a rootd that has run here before.
+func (e *env) startAgainCommand() string {
+	if e.startsAsService() {
+		return "sudo systemctl start " + e.instance.Unit()
+	}
+	return e.startCommand()
+}
+
+// commandLine returns a command of rootctl for this data directory, ready to be pasted.
+func (e *env) commandLine(args string) string {
+	switch {
+	case !e.isServiceDir():
+		return "rootctl " + args + " --data-dir " + shellWord(e.dataDir)
+	case e.instance != "":
+		return "sudo rootctl " + args + " --instance " + string(e.instance)
+	case !systemd.Available(): // a container, which has no sudo
+		return "rootctl " + args
+	}
+	return "sudo rootctl " + args
+}
+
+// shellWord quotes a path if a shell would split or expand it.
+func shellWord(path string) string {
+	isSpecial := func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-+:@", r)
+	}
+	if !strings.ContainsFunc(path, isSpecial) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 func (e *env) rootdAnswers(ctx context.Context) bool {

@@ -19,7 +19,7 @@ import (
 func newSignInTest(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "test",
-		Short: "Sign in, and see the claims and what each rule makes of them",
+		Short: "Test a sign-in: show the claims, and which rules match",
 		Long: "test prints a link, and waits up to ten minutes. Open it in a browser, or send it to a person who cannot get in. The sign-in " +
 			"grants nothing. The exit code is 1 if the provider confirms nobody, or if there are rules and none lets the person in.",
 		Example: "  rootctl sign-in test",

@@ -221,7 +221,7 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	n, m := &d.Networks, &d.Devices
 	e.fields(
 		"Networks", fmt.Sprintf("%s created, %s deleted, %s changed, %s unchanged", count(n.Created), count(n.Deleted), count(n.Changed), count(n.Unchanged)),
-		"Devices", fmt.Sprintf("%s added, %s removed, %s changed, %s unchanged; %s authorized, %s shut out", count(m.Added), count(m.Removed), count(m.Changed), count(m.Unchanged), count(m.Authorized), count(m.ShutOut)),
+		"Devices", fmt.Sprintf("%s added, %s removed, %s changed, %s unchanged; %s authorized, %s blocked", count(m.Added), count(m.Removed), count(m.Changed), count(m.Unchanged), count(m.Authorized), count(m.ShutOut)),
 	)
 	if len(n.Listed) > 0 {
 		e.printf("\n")
@@ -239,6 +239,9 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 		e.printf("\n")
 		for x, row := range rows(e, m.Listed, "DEVICE", "NETWORK", "NAME", "WHAT", "OLD", "NEW") {
 			for _, c := range x.Changes {
+				if c.What == "state" {
+					c.Old, c.New = stateInTable(c.Old), stateInTable(c.New)
+				}
 				row(x.Address.String(), cmp.Or(x.NetworkName, x.Network.String()), orDash(x.Name), c.What, orDash(c.Old), orDash(c.New))
 			}
 		}
@@ -246,4 +249,12 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	if d.Truncated {
 		e.printf("and more: %s\n", hint)
 	}
+}
+
+// stateInTable returns the manual's word for a state in a diff. The JSON keeps the value that scripts know.
+func stateInTable(state string) string {
+	if state == "shut out" {
+		return admin.DeviceBlocked
+	}
+	return state
 }

@@ -37,7 +37,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 			"Networks get their settings and devices back. Networks that the backup does not have stay as they are. Devices that were authorized after the backup was saved lose their access. Devices that were " +
 			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored, and no settings of the cluster.\n\n" +
 			"Sign-in rules, webhooks and the upstream go back. Invitations and console roles that were given later are taken away, and none comes back. " +
-			"People who are shut out stay out. The plan names each of these, and what stays although it differs.\n\n" +
+			"Blocked people stay blocked. The plan names each of these, and what stays although it differs.\n\n" +
 			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
 			"The backup is verified first. Nothing changes until all of it has reached the members, and the cluster serves devices all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
@@ -299,9 +299,9 @@ func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
 	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
 	e.printOpenings(r.Openings)
 	if n := r.Devices.ShutOut; n > 0 {
-		e.printf("! shut out: %s, authorized since the backup\n", plural(n, "device", "devices"))
+		e.printf("! blocked: %s, authorized since the backup\n", plural(n, "device", "devices"))
 	}
 	if r.StayOut > 0 {
-		e.printf("! still out: %s, shut out or forgotten since the backup; --readmit lets them in\n", plural(r.StayOut, "device", "devices"))
+		e.printf("! not authorized again: %s, blocked or forgotten since the backup; --readmit authorizes them\n", plural(r.StayOut, "device", "devices"))
 	}
 }

@@ -70,12 +70,12 @@ func (e *env) createToken(ctx context.Context, q admin.TokenRequest) (*admin.New
 }
 
 func (e *env) printToken(t *admin.NewToken) {
-	uses, where := "", "the new machine (anybody who has this line can become a member)"
+	uses, where := "", "the new machine (anybody who has this command can become a member)"
 	switch {
 	case t.SecondCluster:
-		where = "the first machine of the second cluster (anybody who has this line gets the planet's signing key)"
+		where = "the first machine of the second cluster (anybody who has this command gets the planet's signing key)"
 	case t.Uses > 1:
-		uses, where = count(t.Uses), "each new machine (anybody who has this line can become a member)"
+		uses, where = count(t.Uses), "each new machine (anybody who has this command can become a member)"
 	}
 	e.fields(
 		"token", t.ID,

@@ -29,7 +29,7 @@ func newUpgrade(e *env) *cobra.Command {
 			"While members run two versions, the cluster uses the feature level of the older one. finalize raises the level; "+
 			"after that you cannot go back to the older version.",
 		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e), newUpgradeTrust(e), newUpgradeSign(e))
-	c.Example = "  rootctl upgrade rootd-0.5.0-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
+	c.Example = "  rootctl upgrade rootd-VERSION-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
 		"  rootctl upgrade --inventory clusters.toml --dry-run\n" +
 		"  rootctl upgrade --inventory clusters.toml --canary ams-1\n  rootctl upgrade --inventory clusters.toml --resume"
 	c.Args = func(cmd *cobra.Command, args []string) error {
@@ -198,7 +198,7 @@ func (e *env) printVersions(v *versions) {
 	e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all members", v.Understood))
 	e.printf("\n")
 	var remarks []string
-	for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "UNDERSTANDS", "FORMER", "LAST TURN", "KEYS") {
+	for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "FEATURE LEVEL", "FORMER", "LAST TURN", "KEYS") {
 		p, turn := cmp.Or(m.Program, new(admin.MemberProgram)), ""
 		if t := p.Turn; t != nil {
 			if turn = t.Outcome; t.Reason != "" {

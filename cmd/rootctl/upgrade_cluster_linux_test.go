@@ -496,7 +496,7 @@ func TestPackagesTakeTurns(t *testing.T) {
 	for _, m := range c.Members {
 		reloads.Go(func() {
 			out, err := exec.CommandContext(c.Ctx, c.installed, "-data-dir", m.DataDir, "-reload").CombinedOutput()
-			if err != nil || !strings.Contains(string(out), "rootd 2.0.0 serves") {
+			if err != nil || !strings.Contains(string(out), "rootd 2.0.0 is running") {
 				t.Errorf("reload of %s: %v\n%s", m.Args[1], err, out)
 			}
 		})

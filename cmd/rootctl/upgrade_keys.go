@@ -264,7 +264,7 @@ func newUpgradeSign(e *env) *cobra.Command {
 		Short: "Sign programs for an upgrade",
 		Long: "sign writes FILE.minisig. With that beside the file, rootctl upgrade works on a machine that does not have the secret key. " +
 			"minisign -Sm FILE does the same.",
-		Example: "  rootctl upgrade sign rootd-0.5.0-linux-amd64.tar.gz\n  rootctl upgrade sign rootd --key ~/upgrade.key",
+		Example: "  rootctl upgrade sign rootd-VERSION-linux-amd64.tar.gz\n  rootctl upgrade sign rootd --key ~/upgrade.key",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, files []string) error {
 			var written []string

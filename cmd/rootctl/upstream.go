@@ -32,7 +32,7 @@ func newUpstreamSet(e *env) *cobra.Command {
 	forward, limit := false, upstreamWait
 	c := &cobra.Command{
 		Use:   "set FILE|DIR|-",
-		Short: "Become a guest on the planet of a device",
+		Short: "Use the roots of a device's planet as upstream",
 		Long: "set takes the file planet of an unmodified client, or its home directory, and waits until a root of that planet answers. " +
 			"The file is taken on trust: compare its roots with those that zerotier-cli peers lists as PLANET. Later versions come from the roots, " +
 			"and are checked against it.",
@@ -111,7 +111,7 @@ func (e *env) warnOfSignature(planet []byte) {
 func newUpstreamStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
-		Short:   "Show the foreign roots, and the member that speaks to them",
+		Short:   "Show the foreign roots, and the member that connects to them",
 		Example: "  rootctl upstream status\n  rootctl upstream status -o json | jq .roots",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			u, err := e.rootd().Upstream(cmd.Context())

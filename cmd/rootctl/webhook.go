@@ -15,12 +15,12 @@ import (
 func newWebhook(e *env) *cobra.Command {
 	list := &cobra.Command{
 		Use:     "list",
-		Short:   "List the webhooks, and whether they take their events",
+		Short:   "List the webhooks, and the state of their deliveries",
 		Example: "  rootctl webhook list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := e.rootd().Webhooks(cmd.Context())
 			return e.print(all, err, func() {
-				for h, row := range rows(e, all, "NAME", "HOST", "FORMAT", "SUBJECTS", "LAST EVENT", "WAITING", "PROBLEM") {
+				for h, row := range rows(e, all, "NAME", "HOST", "FORMAT", "EVENTS", "LAST EVENT", "WAITING", "PROBLEM") {
 					problem := orDash(h.Problem)
 					if h.Disabled {
 						problem = "disabled: " + problem
@@ -36,19 +36,19 @@ func newWebhook(e *env) *cobra.Command {
 		Example: "  rootctl webhook test chat",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h, err := e.rootd().TestWebhook(cmd.Context(), args[0])
-			return e.print(h, err, func() { e.printf("%s has taken the event\n", h.Host) })
+			return e.print(h, err, func() { e.printf("%s: the test event was delivered\n", h.Host) })
 		},
 	}
 	remove := &cobra.Command{
 		Use:     "remove NAME",
-		Short:   "Remove a webhook, with the events that it has not taken",
+		Short:   "Remove a webhook, and drop its undelivered events",
 		Example: "  rootctl webhook remove chat",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h, err := e.rootd().RemoveWebhook(cmd.Context(), args[0])
 			return e.print(h, err, func() { e.printf("webhook %s is removed\n", h.Name) })
 		},
 	}
-	return group("webhook", "Be told when a device waits, a member is down, or backups fail",
+	return group("webhook", "Get notified when a device waits, a member is down, or backups fail",
 		"The leader posts each event as signed JSON or as a message for a chat, and repeats it until the server takes it.",
 		newWebhookAdd(e), list, test, newWebhookRotate(e), remove)
 }
@@ -82,7 +82,7 @@ func newWebhookAdd(e *env) *cobra.Command {
 				e.note("warning: this rootd is too old for --format and --retry-for: upgrade it, and add the webhook again")
 			}
 			return e.print(webhookWithSecret{h, q.Secret}, err, func() {
-				e.fields("webhook", h.Name, "host", h.Host, "format", orDash(h.Format), "subjects", strings.Join(h.Subjects, ", "), "secret", q.Secret)
+				e.fields("webhook", h.Name, "host", h.Host, "format", orDash(h.Format), "events", strings.Join(h.Subjects, ", "), "secret", q.Secret)
 				e.note("next: rootctl webhook test %s", h.Name)
 			})
 		},

@@ -65,7 +65,7 @@ type Config struct {
 
 // GeoConfig configures how peers are located.
 type GeoConfig struct {
-	Database  string         `key:"database" help:"MaxMind City database (.mmdb). Read again when it changes or on SIGHUP. Empty: that of rootctl geo set."`
+	Database  string         `key:"database" help:"MaxMind City database (.mmdb). Read again when it changes or on SIGHUP. Default: the database of rootctl geo set."`
 	Overrides []geo.Override `key:"overrides" help:"Places of address prefixes, such as \"10.0.0.0/8 52.37,4.89,25 Amsterdam, NL\" with a radius of 25 km. They override the cluster's settings and the database."`
 }
 
@@ -182,7 +182,7 @@ type MulticastConfig struct {
 
 // BackupConfig configures automatic backups. All members need the same values, because the leader makes the backups.
 type BackupConfig struct {
-	Store         string        `key:"store" help:"A directory, preferably on another disk or machine, or s3://BUCKET/PREFIX. Empty: that of the cluster."`
+	Store         string        `key:"store" help:"A directory, preferably on another disk or machine, or s3://BUCKET/PREFIX. Default: the store of the cluster."`
 	Every         time.Duration `key:"every" default:"1h" limits:"1s..168h" help:"Time between backups."`
 	MaxAge        time.Duration `key:"max_age" default:"0s" limits:"1s..8760h or 0s" help:"Report a problem if the newest verified backup is older. 0s: three times backup.every."`
 	Recipients    string        `key:"recipients" help:"Public keys of age (age1...) that can open the secrets, separated by commas. Empty: backups without secrets."`

@@ -118,7 +118,7 @@ func endpointProblems(state *fsm.State, m *fsm.Member) (all []problem.Problem) {
 		if m.Status == fsm.StatusUp && state.EndpointNote(m.ID, endpoint).Verdict == fsm.EndpointNoProbe {
 			all = append(all, problem.EndpointFiltered.Newf(endpoint.String(),
 				"member %s answers its devices at %s, but not the other members: "+
-					"new devices may be shut out, too; open UDP port %d to everybody", m.Name, endpoint, endpoint.Port()))
+					"new devices may fail to connect, too; open UDP port %d to everybody", m.Name, endpoint, endpoint.Port()))
 		}
 	}
 	return all

@@ -46,7 +46,7 @@ func (r *MemberRepair) Notice() string {
 	what := fmt.Sprintf("member %s %s at %s (%s)", r.Member, fault, r.Began.Format(time.DateTime+"Z"), r.Why)
 	switch r.Step {
 	case datadir.RepairWaiting:
-		return what + ": it serves nobody, and takes the state of the others as soon as they have a leader"
+		return what + ": it answers no device, and copies the state of the others as soon as they have a leader"
 	case datadir.RepairCopying:
 		return what + ": it is taking the state of the others"
 	}

@@ -268,7 +268,7 @@ func (w *Writer) device(c *DeviceChange) error {
 		d.Extra = patchExtra(d.Extra, c.To.Extra)
 	}
 	if c.Set&DevicePrivateOnly != 0 && n.Public && !d.Authorized {
-		return fmt.Errorf("device %s cannot be shut out: %w", a, ErrPublic)
+		return fmt.Errorf("device %s cannot be blocked: %w", a, ErrPublic)
 	}
 	if c.Set&DeviceKeepAccess != 0 && n.Public && d.Pending() {
 		d.Authorized = true // the network admits by itself only devices that no operator has changed

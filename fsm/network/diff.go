@@ -13,7 +13,7 @@ type Difference struct {
 
 // Names of the fields that callers treat specially.
 const (
-	FieldState        = "state" // "waiting", "prepared", "authorized", "expired" or "shut out"; "" if the device does not exist
+	FieldState        = "state" // "waiting", "prepared", "authorized", "expired" or "blocked"; "" if the device does not exist
 	FieldName         = "name"
 	FieldIdentity     = "identity"
 	FieldAddresses    = "addresses"

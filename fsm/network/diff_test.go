@@ -141,7 +141,7 @@ func TestStatesOfADevice(t *testing.T) {
 		"prepared":   {Edited: true},
 		"authorized": {Edited: true, Authorized: true, AuthorizedAt: 1},
 		"expired":    {Edited: true, AuthorizedAt: 1, DeauthorizedAt: 2, Lapsed: true},
-		"shut out":   {Edited: true, DeauthorizedAt: 2},
+		"blocked":    {Edited: true, DeauthorizedAt: 2},
 	} {
 		if got := lines(DiffDevices(nil, nil, d)); !slices.Equal(got, []string{"state:  -> " + want}) {
 			t.Errorf("a new device that is %s: %q", want, got)

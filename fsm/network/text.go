@@ -53,7 +53,7 @@ func stateText(d *Device) string {
 	case d.Lapsed:
 		return "expired"
 	case d.ShutOut():
-		return "shut out"
+		return "blocked"
 	case d.Edited:
 		return "prepared"
 	}

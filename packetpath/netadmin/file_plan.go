@@ -323,7 +323,7 @@ func (p *filePlan) undecidedEffects(after *fsm.State) []admin.Effect {
 	if effect.Devices == 0 {
 		return nil
 	}
-	effect.Text = fmt.Sprintf("devices such as %s are not authorized: write authorized = true for each to let it in", effect.Device)
+	effect.Text = fmt.Sprintf("devices such as %s are not authorized: write authorized = true for each of them", effect.Device)
 	return []admin.Effect{effect}
 }
 

@@ -152,7 +152,7 @@ func (p *tableImport) differences(old, d *network.Device) (all []string) {
 	case d.Authorized && !old.Authorized:
 		all = append(all, "authorized")
 	case d.ShutOut() && !old.ShutOut():
-		all = append(all, "shut out")
+		all = append(all, "blocked")
 	case !known:
 		all = append(all, "not authorized")
 	}
@@ -184,8 +184,8 @@ func (p *tableImport) effects() (all []admin.Effect) {
 			all = append(all, admin.Effect{Kind: kind, Devices: len(rows), Minor: minor, Text: fmt.Sprintf(format, someRows(rows))})
 		}
 	}
-	add("stays-out", true, p.keptOut, "shut out earlier, and still out: %s; --readmit authorizes such devices")
-	add("readmitted", false, p.readmitted, "shut out earlier, and authorized again: %s")
+	add("stays-out", true, p.keptOut, "blocked earlier, and still blocked: %s; --readmit authorizes such devices")
+	add("readmitted", false, p.readmitted, "blocked earlier, and authorized again: %s")
 	add("table-shuts-out", false, p.dismissed, "the table takes the access of %s")
 	add("rights-kept", true, p.keptRights, "an empty cell does not remove the tags or capabilities of %s: write none to remove them")
 	return all

@@ -156,7 +156,7 @@ func (p *tableImport) setAccess(e *edit, old *network.Device) error {
 	switch {
 	case choice == devicetable.Empty, choice == devicetable.Yes && old.Authorized, choice == devicetable.No && old.ShutOut():
 	case choice == devicetable.No && p.network.Public:
-		return fmt.Errorf("device %s cannot be shut out: %w", e.row.Address, network.ErrPublic)
+		return fmt.Errorf("device %s cannot be blocked: %w", e.row.Address, network.ErrPublic)
 	case choice == devicetable.No:
 		e.Set |= network.DeviceAuthorized | network.DeviceRefuse
 		addRevocation(&e.DeviceChange, fromOperator)
@@ -169,7 +169,7 @@ func (p *tableImport) setAccess(e *edit, old *network.Device) error {
 		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized, true
 		p.readmitted = append(p.readmitted, e.row)
 	case p.table.HasAuthorized:
-		return fmt.Errorf("device %s was shut out: write no in its row, or authorize it again with --readmit", e.row.Address)
+		return fmt.Errorf("device %s was blocked: write no in its row, or authorize it again with --readmit", e.row.Address)
 	default:
 		p.keptOut = append(p.keptOut, e.row)
 	}

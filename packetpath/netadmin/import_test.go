@@ -99,7 +99,7 @@ func TestImportAndExport(t *testing.T) {
 	if err != nil || l.c.view.State().Index != index {
 		t.Fatalf("dry run: %v, and the log went from %d to %d", err, index, l.c.view.State().Index)
 	}
-	done := l.must(table, "3 added, 0 changed, 0 unchanged; 1 authorized, 1 shut out")
+	done := l.must(table, "3 added, 0 changed, 0 unchanged; 1 authorized, 1 blocked")
 	if diff := cmp.Diff(preview, done); diff != "" {
 		t.Errorf("answers (-dry run +import):\n%s", diff)
 	}
@@ -147,10 +147,10 @@ func TestImportKeepsDevicesOut(t *testing.T) {
 	l := newImportLab(t, "10.1.0.0/24")
 	l.must("address\n1000000001\n1000000002", "2 added, 0 changed, 0 unchanged; 2 authorized")
 	old := l.export()
-	l.must("address,authorized\n1000000001,no", "0 added, 1 changed, 0 unchanged; 0 authorized, 1 shut out",
+	l.must("address,authorized\n1000000001,no", "0 added, 1 changed, 0 unchanged; 0 authorized, 1 blocked",
 		"takes the access of 1000000001")
-	l.must("address,name\n1000000001,stolen", "0 added, 1 changed, 0 unchanged; 0 authorized", "still out: 1000000001 (row 2)")
-	if _, err := l.try(old); err == nil || !strings.Contains(err.Error(), "row 2: device 1000000001 was shut out") {
+	l.must("address,name\n1000000001,stolen", "0 added, 1 changed, 0 unchanged; 0 authorized", "still blocked: 1000000001 (row 2)")
+	if _, err := l.try(old); err == nil || !strings.Contains(err.Error(), "row 2: device 1000000001 was blocked") {
 		t.Errorf("the import of an old export returns %v, want a refusal of row 2", err)
 	}
 	if l.device(0x1000000001).Authorized {

@@ -69,7 +69,7 @@ func (svc *Service) permitReadmissions(rights *admin.Rights, state *fsm.State, c
 		switch {
 		case svc.holders == nil || !authorizes || !known || d.Owner == "":
 		case d.Barred() && svc.holders.IsOwnerShutOut(state, d):
-			action := fmt.Sprintf("authorizing device %s, whose owner is shut out,", d.Address)
+			action := fmt.Sprintf("authorizing device %s, whose owner is blocked,", d.Address)
 			return rights.PermitRole(admin.ConsoleEverything, action)
 		case !d.ShutOut():
 			change.Set |= network.DeviceKeepOut // the state may be old, and the owner shut out meanwhile

@@ -47,7 +47,7 @@ active | activating | reloading) ;;
     cat <<'END'
 rootd is installed. Next, make a root, which also starts it:
   sudo rootctl init
-or make this machine a member of a cluster, with the line that "rootctl token create" prints there.
+or make this machine a member of a cluster, with the command that "rootctl token create" prints there.
 END
   fi
   exit 0
@@ -78,7 +78,7 @@ if ! mistakes=$(runuser -u rootd -- rootd -check -config /etc/rootd/rootd.toml 2
   echo "hint: correct /etc/rootd/rootd.toml, then sudo $again" >&2
   exit $failure
 fi
-echo "rootd: restarting, until it serves devices"
+echo "rootd: restarting, and waiting until it is running"
 if timeout 600 systemctl restart rootd; then
   tries=60
   while status=$(systemctl show rootd --property StatusText | cut -d= -f2-); do

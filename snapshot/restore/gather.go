@@ -287,7 +287,7 @@ func (g *gathering) prepare(p *Plan, now time.Time, adjust func(*fsm.State) []fs
 		s := state.View().State()
 		fsm.Stamp(entry, max(0, s.SteadyAt(now.UnixMilli())))
 		if r, ok := state.Apply(&raft.Log{Index: s.Index + 1, Type: raft.LogCommand, Data: entry}).(fsm.Response); !ok || r.Err != nil {
-			return nil, fmt.Errorf("keep out the devices that were shut out later: %w", r.Err)
+			return nil, fmt.Errorf("block the devices that were blocked later: %w", r.Err)
 		}
 	}
 	return first, nil

@@ -303,7 +303,7 @@ func TestUnreachable(t *testing.T) {
 	_ = l.Close()
 	for socket, want := range map[string]string{
 		filepath.Join(dir, "none"): "is rootd running?",
-		dead:                       "rootd is not running, or died",
+		dead:                       "rootd is not running, or has crashed",
 	} {
 		c := admin.NewClient(socket)
 		_, err := c.Status(t.Context())

@@ -124,7 +124,7 @@ func (c *Client) unreachable(err error) error {
 		e.Why = whyNoSocket
 		e.Hint = "is rootd running? Name its directory with --data-dir, or its socket with --socket. For a member on another machine: --address and --cert"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		e.Why, e.Hint = whyNoListener, "rootd is not running, or died: look at its log (journalctl -u rootd)"
+		e.Why, e.Hint = whyNoListener, "rootd is not running, or has crashed: look at its log (journalctl -u rootd)"
 	case errors.Is(err, os.ErrPermission):
 		e.Why, e.Hint = "permission denied", "run rootctl as the user that runs rootd (sudo -u rootd rootctl ...) or as root"
 	case errors.Is(err, context.DeadlineExceeded):

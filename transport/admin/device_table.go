@@ -58,7 +58,7 @@ func (r *ImportedDevices) Summary() string {
 		text += fmt.Sprintf("; %d authorized", r.Authorized)
 	}
 	if r.ShutOut > 0 {
-		text += fmt.Sprintf(", %d shut out", r.ShutOut)
+		text += fmt.Sprintf(", %d blocked", r.ShutOut)
 	}
 	return text
 }

@@ -131,8 +131,8 @@ var (
 			limit(maxSignIn)
 	setPolicy    = declare("PUT /v1/sign-in/network", "set sign-in", "Set who may sign in to a network", SignIn.SetSignInPolicy).limit(maxSignIn)
 	setGroupRole = declare("PUT /v1/sign-in/role", "set role", "Give a group a role in the console; only on the unix socket", SignIn.SetGroupRole)
-	people       = plain("GET /v1/people", "list people", "Who has signed in, owns a device, or is shut out", SignIn.People).in("people")
-	barPerson    = declare("PUT /v1/people", "change person", "Shut out all devices of a person, or let them sign in again", SignIn.BarPerson)
+	people       = plain("GET /v1/people", "list people", "Who has signed in, owns a device, or is blocked", SignIn.People).in("people")
+	barPerson    = declare("PUT /v1/people", "change person", "Block all devices of a person, or let them sign in again", SignIn.BarPerson)
 
 	_ SignIn = (*Client)(nil)
 )
@@ -188,7 +188,7 @@ func (r *GroupRole) Detail() string { return "group " + r.Group + ": " + cmp.Or(
 // Detail describes the request for the record of changes.
 func (q *PersonChange) Detail() string {
 	if q.Barred {
-		return q.Name + " shut out"
+		return q.Name + " blocked"
 	}
 	return q.Name + " readmitted"
 }

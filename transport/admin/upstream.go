@@ -108,7 +108,7 @@ var (
 	getUpstream = plain("GET /v1/upstream", "show the upstream", "The foreign planet, its roots, and the member that speaks to them",
 		Upstreams.Upstream)
 	setUpstream = declare("PUT /v1/upstream", "set the upstream",
-		"Become a guest on a foreign planet, or turn forwarding or the relay on or off", Upstreams.SetUpstream).limit(16 << 10)
+		"Set the upstream to a foreign planet, or turn forwarding or the relay on or off", Upstreams.SetUpstream).limit(16 << 10)
 	removeUpstream  = plain("DELETE /v1/upstream", "turn the upstream off", "Leave the foreign planet", Upstreams.RemoveUpstream)
 	upstreamDevices = plain("GET /v1/upstream/devices", "list the devices of the upstream", "How each device of the foreign planet is reached",
 		Upstreams.UpstreamDevices).in("devices")

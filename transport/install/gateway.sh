@@ -42,10 +42,10 @@ END_OF_SETTINGS
 
 # may_be_gateway fails before anything is changed.
 may_be_gateway() {
-  [ "$(uname -s)" = Linux ] || fail 'This invitation makes a gateway, and only Linux can be one by this line. Nothing was changed.'
+  [ "$(uname -s)" = Linux ] || fail 'This invitation makes a gateway, and its install command works only on Linux. Nothing was changed.'
   command -v iptables >/dev/null || command -v nft >/dev/null ||
-    fail 'A gateway needs iptables or nftables: install one, and run the line again. Nothing was changed.'
-  command -v ip >/dev/null || fail 'A gateway needs the command ip: install iproute2, and run the line again. Nothing was changed.'
+    fail 'A gateway needs iptables or nftables: install one, and run the install command again. Nothing was changed.'
+  command -v ip >/dev/null || fail 'A gateway needs the command ip: install iproute2, and run the install command again. Nothing was changed.'
 }
 
 write_gateway() { mkdir -p "${gateway_file%/*}" && cat >"$gateway_file.new" && mv -f "$gateway_file.new" "$gateway_file"; }

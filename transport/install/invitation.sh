@@ -30,8 +30,8 @@ main() {
   confirm_loss "$1"
   if [ -n "$stale" ] && [ -z "$restart" ]; then
     install_planet
-    fail "The planet is in $home now, but this line cannot restart ZeroTier here. Restart it, or its container with that directory,
-and run the line again. The invitation is not used yet."
+    fail "The planet is in $home now, but this command cannot restart ZeroTier here. Restart it, or its container with that directory,
+and run the install command again. The invitation is not used yet."
   fi
   trap 'give_up Interrupted.' INT TERM
   reach_root

@@ -56,7 +56,7 @@
     if (-not $stale -or -not $lost -or $env:ROOTD_YES -eq '1') { return }
     Write-Host "This network has roots of its own. With them, this device loses its other networks: $lost"
     try { $choice = Read-Host 'Go on? [y/N]' } catch { $choice = '' } # there is no terminal
-    if ("$choice" -notmatch '^y') { throw 'Nothing was changed. To go on without a question, put this before the line: $env:ROOTD_YES = 1;' }
+    if ("$choice" -notmatch '^y') { throw 'Nothing was changed. To go on without a question, put this before the command: $env:ROOTD_YES = 1;' }
   }
 
   # Connect-Root returns when a root answers that knows the network.
@@ -99,7 +99,7 @@
   function Write-Undo($undo) {
     if ($done.moon) { $undo += "; zerotier-cli deorbit $($done.moon)" }
     if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
-    Write-Host "This line undoes it all:`n`n  $undo`n"
+    Write-Host "This command undoes it all:`n`n  $undo`n"
   }
 
   try { $address = (Invoke-Client status).address } catch { throw 'ZeroTier does not run: start it with Start-Service ZeroTierOneService. Nothing was changed.' }

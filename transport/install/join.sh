@@ -79,7 +79,7 @@ confirm_loss() {
   lost=$(networks | grep -Ev "^($controllers${2:+|$2})" | tr '\n' ' ')
   [ -n "$stale" ] && [ -n "$lost" ] && [ "$1" != --yes ] || return 0
   echo "This network has roots of its own. With them, this device loses its other networks: $lost"
-  (: </dev/tty) 2>/dev/null || fail 'Nothing was changed. To go on without a question, add this to the line: sh --yes'
+  (: </dev/tty) 2>/dev/null || fail 'Nothing was changed. To go on without a question, add this to the command: sh --yes'
   printf 'Go on? [y/N] '
   read -r choice </dev/tty
   case $choice in [yY]*) ;; *) fail 'Nothing was changed.' ;; esac
@@ -129,5 +129,5 @@ on a host, run modprobe tun."
 undo_after() {
   set -- "$undo_boot$undo_moon$1"
   [ -n "$guest" ] || [ ! -e "$backup" ] || set -- "$1; $undo_planet"
-  printf 'This line undoes it all:\n\n  %s\n\n' "$1"
+  printf 'This command undoes it all:\n\n  %s\n\n' "$1"
 }

@@ -163,7 +163,7 @@ main() {
     exit 0
   fi
   [ -z "$stale" ] || [ -n "$restart" ] ||
-    fail 'This line cannot restart ZeroTier here. Give it the planet first, or ask the operator for an upstream. Nothing was changed.'
+    fail 'This command cannot restart ZeroTier here. Install the planet file first, or ask the operator for an upstream. Nothing was changed.'
   confirm_loss "$1" "$old"
   lock
   detach

@@ -74,7 +74,7 @@ main() {
   fi
 
   sudo=$(command -v sudo >/dev/null && echo 'sudo ')
-  echo "$unit is installed. This line undoes it:"
+  echo "$unit is installed. This command undoes it:"
   echo
   echo "  ${sudo}systemctl disable --now $unit && ${sudo}rm $file && ${sudo}resolvectl revert $interface"
   echo

@@ -21,7 +21,7 @@
     if (Test-Path $file) { Copy-Item $file $backup } else { [IO.File]::WriteAllBytes($backup, [byte[]]@()) }
   }
   [IO.File]::WriteAllBytes($file, $planet)
-  Write-Host 'The planet is installed. This line undoes it:'
+  Write-Host 'The planet is installed. This command undoes it:'
   Write-Host "`n  Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService`n"
   Restart-Service ZeroTierOneService -Force
   Write-Host 'Waiting for the root...'

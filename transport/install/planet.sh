@@ -6,7 +6,7 @@
 main() {
   begin
   replace_planet
-  echo 'The planet is installed. This line undoes it:'
+  echo 'The planet is installed. This command undoes it:'
   echo
   echo "  $undo_planet"
   echo

@@ -27,7 +27,7 @@ type Applicant struct {
 }
 
 var (
-	errBarred = &Rejection{http.StatusForbidden, "An operator has shut this device out, and only an operator can let it in again."}
+	errBarred = &Rejection{http.StatusForbidden, "An operator has blocked this device, and only an operator can authorize it again."}
 	// ErrIsIn is returned for a device that needs no admission.
 	ErrIsIn = errors.New("the device is in the network already")
 )

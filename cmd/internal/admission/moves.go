@@ -27,7 +27,7 @@ const (
 )
 
 var errNotListed = &Rejection{
-	http.StatusForbidden, "This line moves only devices that are authorized in the new network, and this one is not. Ask an operator.",
+	http.StatusForbidden, "This command moves only devices that are authorized in the new network, and this one is not. Ask an operator.",
 }
 
 func checkMove(s *fsm.State, q *admin.InvitationRequest) error {

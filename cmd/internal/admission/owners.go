@@ -126,7 +126,7 @@ func findOwner(tx *records.Tx, typed string, rights *admin.Rights) (owner, error
 		return owner{}, admin.Refuse("", "several accounts are called "+who.name, hint)
 	}
 	if barredAs(tx, person) != "" {
-		return owner{}, admin.Refuse("", who.name+" is shut out", "first: rootctl person readmit "+who.name)
+		return owner{}, admin.Refuse("", who.name+" is blocked", "first: rootctl person readmit "+who.name)
 	}
 	return owner{titleOf(&person.Profile), account}, nil
 }

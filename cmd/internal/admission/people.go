@@ -206,7 +206,7 @@ func (n *named) checkNoAccountRemains(s *fsm.State) error {
 	}
 	listed := listFirst(candidates, mostListed)
 	why := fmt.Sprintf("%s is refused from now on, but this person may have an account without a verified address: %s", n.name, listed)
-	return admin.Refuse("", why, "find that account with rootctl person list, and shut it out; if there is none, add --in-advance")
+	return admin.Refuse("", why, "find that account with rootctl person list, and block it; if there is none, add --in-advance")
 }
 
 // BarPerson implements [admin.SignIn].
@@ -223,7 +223,7 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	}
 	mayMissAccount := q.Barred && !q.InAdvance && !who.isKnown(a.state())
 	if mayMissAccount && who.renamed != nil && !who.describe(a.state()).Barred {
-		why := fmt.Sprintf("%s is now called %s; nobody was shut out", who.name, who.renamed.Name)
+		why := fmt.Sprintf("%s is now called %s; nobody was blocked", who.name, who.renamed.Name)
 		return nil, &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "run the command again with that name"}
 	}
 	change := func(tx *records.Tx) error {
@@ -240,7 +240,7 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	// A device may sign in while the first change is on its way. None can after it, so the second one finds them all.
 	what := "readmit " + who.name
 	if q.Barred {
-		what = "shut out " + who.name
+		what = "blocked " + who.name
 	}
 	first := admin.WithStep(ctx, "change person: "+q.Detail())
 	err = a.records.Edit(first, what, change)
@@ -315,7 +315,7 @@ func (a *Service) Run(ctx context.Context, isLeader func() bool) {
 
 // keepOut shuts out the devices of barred accounts, unless an operator has let them in again.
 func (a *Service) keepOut(ctx context.Context) error {
-	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "shut out the restored devices of people who are shut out"})
+	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "block the restored devices of blocked people"})
 	return a.records.EditIfNeeded(ctx, "keep people out", func(tx *records.Tx) error {
 		for _, d := range devicesOfBarred(tx.State) {
 			shutOut(tx, d)

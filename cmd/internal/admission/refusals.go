@@ -22,7 +22,7 @@ type Audit interface {
 // NoteRefusal records that a person was refused, with all that the provider has said. place is where, such as "the console".
 func (a *Service) NoteRefusal(ctx context.Context, who *Person, place string) {
 	if name := barredAs(a.records.Now(), who); name != "" {
-		a.noteRefusal(ctx, who, place, "shut out as "+name)
+		a.noteRefusal(ctx, who, place, "blocked as "+name)
 		return
 	}
 	causes := []string{"no rule matches"}

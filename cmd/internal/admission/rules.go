@@ -149,7 +149,7 @@ func report(from records.Source, who *Person) *admin.SignInReport {
 	}
 	if name := barredAs(from, who); name != "" {
 		for i, v := range r.Verdicts {
-			r.Verdicts[i] = admin.SignInVerdict{Network: v.Network, Rule: v.Rule, Why: "shut out as " + name}
+			r.Verdicts[i] = admin.SignInVerdict{Network: v.Network, Rule: v.Rule, Why: "blocked as " + name}
 		}
 	}
 	return r

@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-var errNotTheirs = &Rejection{http.StatusForbidden, "This device belongs to somebody else, or is in the network without a sign-in."}
+var errNotTheirs = &Rejection{http.StatusForbidden, "This device belongs to another person, or is in the network without a sign-in."}
 
 // policyFor returns the policy of a network if it lets a person in.
 func policyFor(from records.Source, id vl2.NetworkID, who *Person) (*records.Policy, error) {
@@ -78,7 +78,7 @@ func (a *Service) SignIn(ctx context.Context, who *Person, id vl2.NetworkID, dev
 	case errors.Is(err, errNotTheirs):
 		a.noteRefusal(ctx, who, place, fmt.Sprintf("device %s is not theirs; see rootctl network device give", device.Address))
 	case errors.Is(err, errBarred):
-		a.noteRefusal(ctx, who, place, fmt.Sprintf("device %s is shut out", device.Address))
+		a.noteRefusal(ctx, who, place, fmt.Sprintf("device %s is blocked", device.Address))
 	}
 	return err
 }

@@ -93,7 +93,7 @@ func (c *CentralNetwork) readMembers(n *admin.Adopted, isSSO bool) error {
 	}
 	if isSSO {
 		warn(n, "single sign-on (ssoConfig) is not taken over: %d authorized devices that needed it get in without it; "+
-			"shut out those of people who have left, and see rootctl sign-in", signOn)
+			"block those of people who have left, and see rootctl sign-in", signOn)
 	}
 	if unpinned > 0 {
 		warn(n, "%d authorized devices have no identity at Central: the first device that proves such an address gets it", unpinned)

@@ -61,7 +61,7 @@ func (p *Portal) AddressNotes() []string {
 	case isAddress(name.URL) && p.pages().ACME != nil:
 		return notes
 	}
-	return []string{"browsers warn of the link unless they trust the certificate of " + hostOf(name.URL) + "; the lines pin its key"}
+	return []string{"browsers warn of the link unless they trust the certificate of " + hostOf(name.URL) + "; the install commands pin its key"}
 }
 
 func (p *Portal) ownServer() server {

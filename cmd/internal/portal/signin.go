@@ -195,9 +195,9 @@ func accessOf(d *network.Device) string {
 	case !d.Authorized:
 		return "not signed in"
 	case d.Until == 0:
-		return "in without an end"
+		return "active"
 	}
-	return "in until " + time.UnixMilli(d.Until).UTC().Format(admission.TimeFormat)
+	return "active until " + time.UnixMilli(d.Until).UTC().Format(admission.TimeFormat)
 }
 
 // showPhoneSignIn is for the apps, which cannot show the page of their device. It also renews a device before its access ends.

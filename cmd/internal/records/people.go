@@ -11,7 +11,7 @@ var Accounts = declare(Stays, Collection[Account]{
 	Name: "people.accounts", Noun: "account", Level: fsm.RecordsLevel,
 	Label: func(a *Account) string { return a.Name },
 	Describe: func(a *Account) string {
-		return parts("of "+a.Issuer, labelled("in", a.Groups), when(a.BarredAs != "", "shut out"))
+		return parts("of "+a.Issuer, labelled("in", a.Groups), when(a.BarredAs != "", "blocked"))
 	},
 })
 

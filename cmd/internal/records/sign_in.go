@@ -170,7 +170,7 @@ func includes(wide, narrow *admin.Rights) bool {
 // BarredPeople are the names that are shut out, whichever account has them. There is no limit.
 var BarredPeople = declare(Stays, Collection[Barred]{
 	Name: record.BarredPeople, Noun: "person", Level: asDocuments,
-	Describe: func(*Barred) string { return "shut out" },
+	Describe: func(*Barred) string { return "blocked" },
 })
 
 // Barred is a person who is shut out. Its key is their name.

@@ -32,13 +32,13 @@ func (a *Agent) Reload(ctx context.Context, q admin.ReloadRequest) (*admin.Reloa
 	case mine && needsRestart(r.Turn.Reason):
 		return nil, fmt.Errorf("%w: %s", admin.ErrNotFound, r.Turn.Reason)
 	case mine && (r.Turn.Outcome == admin.TurnFailed || r.Turn.Outcome == admin.TurnStuck):
-		return nil, admin.Refuse(what, describeFailure(r.Name, r.Turn), "rootd "+r.Version+" serves")
+		return nil, admin.Refuse(what, describeFailure(r.Name, r.Turn), "rootd "+r.Version+" is running")
 	case failure != "":
 		return nil, admin.Refuse(what, failure, "see rootctl upgrade status")
 	case logged && operation.ID == q.ID && operation.Running, mine && r.Turn.Outcome == admin.TurnTrial && !r.Turn.Passes:
 		return &admin.Reload{Text: "the turn is under way"}, nil
 	case mine:
-		return &admin.Reload{Done: true, Text: fmt.Sprintf("rootd %s serves", r.Version)}, nil
+		return &admin.Reload{Done: true, Text: fmt.Sprintf("rootd %s is running", r.Version)}, nil
 	case logged:
 		return nil, admin.Refuse(what, "the operation was abandoned before the turn", "repeat the command")
 	}
@@ -52,7 +52,7 @@ func (a *Agent) Reload(ctx context.Context, q admin.ReloadRequest) (*admin.Reloa
 	case ready.tooOld:
 		return nil, fmt.Errorf("%w: %s", admin.ErrNotFound, ready.Refusal)
 	case ready.Refusal != "":
-		return nil, admin.Refuse(what, ready.Refusal, "rootd "+r.Version+" serves as before")
+		return nil, admin.Refuse(what, ready.Refusal, "rootd "+r.Version+" keeps running")
 	case ordered || unreachable != nil || state.Feature() < fsm.KindOperatePlan.Level():
 		a.obey(order{Operation: q.ID, local: true, newEpoch: ordered})
 	default:

@@ -100,7 +100,7 @@ func (s *Service) noteFailure(ctx context.Context, h *records.Webhook, tried *re
 	if h.Problem == problem && !expired(tried) {
 		return nil
 	}
-	s.o.Logger.Warn("a webhook has not taken an event", "name", h.Name, "error", failure)
+	s.o.Logger.Warn("an event was not delivered to a webhook", "name", h.Name, "error", failure)
 	return s.noteHook(ctx, h.Name, func(tx *records.Tx, b *book, h *records.Webhook) {
 		h.Problem = problem
 		h.Disabled = isGone(failure) && tx.State.Feature() >= fsm.RecordsLevel

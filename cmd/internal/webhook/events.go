@@ -219,7 +219,7 @@ func (w *watcher) waitingDevices(state *fsm.State, next *records.Told) []records
 				continue
 			}
 			if data.Count++; data.Count == 1 {
-				text = fmt.Sprintf("Device %v waits for network %s. To let it in: rootctl network device authorize %v %[1]v",
+				text = fmt.Sprintf("Device %v waits for network %s. To authorize it: rootctl network device authorize %v %[1]v",
 					d.Address, strings.TrimSpace(n.ID.String()+" "+input.Clip(n.Name)), n.ID)
 			}
 			if data.Count <= maxListed {

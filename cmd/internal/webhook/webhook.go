@@ -153,7 +153,7 @@ func (s *Service) ListProblems() (all []problem.Problem) {
 			all = append(all, problem.WebhookDisabled.Newf(h.Name, text, h.Name, h.Problem))
 		case h.Problem != "":
 			all = append(all, problem.WebhookFailing.Newf(h.Name,
-				"webhook %s does not take its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
+				"webhook %s does not accept its events: %s; try it with rootctl webhook test %[1]s", h.Name, h.Problem))
 		}
 	}
 	return all

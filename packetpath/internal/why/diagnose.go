@@ -159,7 +159,7 @@ func (d *diagnosis) keptOut(p *Party) *cause {
 	case neverAsked && p.Stranger:
 		c.kind = admin.CausePlanet
 		c.finding = fmt.Sprintf("%s has never contacted this root: it has another planet, or has never been online", p)
-		c.hint, c.command = "run the line of an invitation on it, which installs the planet", d.command("invite NETWORK")
+		c.hint, c.command = "run the install command of an invitation on it, which installs the planet file", d.command("invite NETWORK")
 	case p.Refused:
 		c.finding = fmt.Sprintf("the access rules of the root refuse %s", p)
 		c.hint, c.command = "change the access rules", "rootctl access"
@@ -169,7 +169,7 @@ func (d *diagnosis) keptOut(p *Party) *cause {
 	case p.Waiting, p.Prepared, p.Unlisted:
 		c.finding = fmt.Sprintf("%s is not authorized: it has asked to join, and waits", p)
 	case !p.Authorized:
-		c.finding = fmt.Sprintf("%s is not authorized: it was shut out", p)
+		c.finding = fmt.Sprintf("%s is not authorized: it was blocked", p)
 	case len(p.CloneSources) > 0:
 		c.kind, c.finding = admin.CauseCloned, fmt.Sprintf("two machines use the identity of %s, so neither is reached reliably", p)
 		c.hint, c.command = admin.CloneHint, ""

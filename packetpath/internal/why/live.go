@@ -57,11 +57,11 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 		return nil
 	case !r.Seen.Has(Alive) && p.Stranger:
 		c.kind, c.finding = admin.CausePlanet, fmt.Sprintf("the root does not know %s: it has another planet, or has long been offline", p)
-		c.hint, c.command = "run the line of an invitation on it, which installs the planet", d.command("invite NETWORK")
+		c.hint, c.command = "run the install command of an invitation on it, which installs the planet file", d.command("invite NETWORK")
 	case !r.Seen.Has(Alive):
 		c.kind, c.finding = admin.CauseSilent, fmt.Sprintf("%s does not answer now", p)
 		if !r.Reaches {
-			c.finding += ": no member has heard from it in the last minutes"
+			c.finding += ": no member has seen it in the last minutes"
 		}
 		if p.DownMember != "" {
 			c.finding += fmt.Sprintf("; its last member, %s, is down", p.DownMember)

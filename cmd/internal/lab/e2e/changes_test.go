@@ -58,14 +58,14 @@ func TestOneRecordOfAChange(t *testing.T) {
 		records = append(records, s.latestChange("--what", "LAPTOP"))
 		s.ctl("network", "device", "authorize", "home", laptop)
 	}
-	want := fmt.Sprintf("change devices: network home (%s), device laptop (%s): state authorized → shut out", home, laptop)
+	want := fmt.Sprintf("change devices: network home (%s), device laptop (%s): state authorized → blocked", home, laptop)
 	for i, author := range []string{"rootctl", "ann@example.net", "a front end"} {
 		r := records[i]
 		if diff := cmp.Diff(records[0].Details, r.Details); diff != "" || r.What != want || !strings.Contains(r.By, author) {
 			t.Errorf("the record by %s is %+v; its details differ from the first:\n%s", author, r, diff)
 		}
 	}
-	s.says("state: authorized → shut out", "changes", records[1].ID)
+	s.says("state: authorized → blocked", "changes", records[1].ID)
 	s.refuses("there is no change", "changes", "laptop")
 
 	const narrow, wide = "# only this\nlaptop reaches printer on tcp/9100\n", "everybody reaches everybody\n"
@@ -118,12 +118,12 @@ func TestWhatATokenHasOpenedEnds(t *testing.T) {
 	}
 
 	s.ctl("person", "shut-out", "eve@example.net")
-	if r := s.latestChange(); !strings.Contains(r.What, "shut out eve@example.net") || !strings.Contains(r.What, address) {
+	if r := s.latestChange(); !strings.Contains(r.What, "blocked eve@example.net") || !strings.Contains(r.What, address) {
 		t.Errorf("the record of the shut-out is %q", r.What)
 	}
 	bearer = s.bearer("ci", "--role", "networks", "--network", "home")
 	authorize := fmt.Sprintf(`{"network": %q, "devices": [{"address": %q, "set": ["authorized"], "authorized": true}]}`, home, address)
-	v.gets(http.StatusForbidden, "owner is shut out", "PATCH /v1/networks/devices", authorize, bearer...)
+	v.gets(http.StatusForbidden, "owner is blocked", "PATCH /v1/networks/devices", authorize, bearer...)
 	status, _ := front.try(http.MethodPost, "/controller/network/"+home+"/member/"+address, `{"authorized": true}`)
 	if status != http.StatusForbidden {
 		t.Errorf("a front end gets status %d for the device of a person who is shut out", status)

@@ -44,10 +44,10 @@ func TestInvitations(t *testing.T) {
 
 	// Refusals use nothing up.
 	s.ctl("network", "device", "deauthorize", "home", barred.id.Address.String())
-	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/check", deviceForm(barred))
-	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/redeem", deviceForm(barred))
+	v.gets(http.StatusForbidden, "blocked this device", "POST "+at+"/check", deviceForm(barred))
+	v.gets(http.StatusForbidden, "blocked this device", "POST "+at+"/redeem", deviceForm(barred))
 	s.ctl("access", "deny", late.id.Address.String(), "--yes")
-	v.gets(http.StatusForbidden, "shut this device out", "POST "+at+"/redeem", deviceForm(late))
+	v.gets(http.StatusForbidden, "blocked this device", "POST "+at+"/redeem", deviceForm(late))
 	s.ctl("access", "forget", late.id.Address.String())
 	s.says("is open", "network", "invitation", "revoke", "home", once.ID, "--dry-run")
 	v.gets(http.StatusNotFound, "no such invitation", "POST "+at+"x/redeem", deviceForm(laptop))
@@ -86,7 +86,7 @@ func TestInvitations(t *testing.T) {
 	_, at = s.invite("--for", "1s", "--uses", "2")
 	for range 2 { // a device whose access has ended can be invited again
 		v.gets(http.StatusOK, ", until ", "POST "+at+"/redeem", deviceForm(guest))
-		eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "access ended") })
+		eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "expired") })
 		if code, _ := guest.join(t, s.home); code != vl1.ErrorAccessDenied {
 			t.Errorf("after its end, the device gets %v", code)
 		}

@@ -65,7 +65,7 @@ func (r *reader) installAtOnce() {
 		installs.Go(func() {
 			out, err := m.command("dpkg", "--install", "/release/rootd_0.5.0_amd64.deb").CombinedOutput()
 			after, _ := m.command("systemctl", "show", "rootd", "--value", "--property", "MainPID").Output()
-			if err != nil || !strings.Contains(string(out), "rootd 0.5.0 serves") || strings.TrimSpace(string(after)) != before {
+			if err != nil || !strings.Contains(string(out), "rootd 0.5.0 is running") || strings.TrimSpace(string(after)) != before {
 				r.Errorf("%s: %v, process %s, then %s\n%s", name, err, before, after, out)
 			}
 		})

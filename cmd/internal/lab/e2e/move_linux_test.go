@@ -262,7 +262,7 @@ func TestMoveRealClients(t *testing.T) {
 		b.ctl(t, m, "upstream", "set", planet)
 		move(guest, "with an upstream")
 		guest.must("cmp %s %s/planet", planet, guest.home)
-		listed(refused, "(shut out|waiting)")
+		listed(refused, "(blocked|waiting)")
 	})
 }
 

@@ -79,7 +79,7 @@ func (b binaries) repairAlone(t *testing.T) {
 		}
 		b.followHint(t, m)
 		startAndWait(t, m)
-		if list := b.ctl(t, m, "network", "device", "list", "home"); !regexp.MustCompile(`aa00000001 .* shut out`).MatchString(list) {
+		if list := b.ctl(t, m, "network", "device", "list", "home"); !regexp.MustCompile(`aa00000001 .* blocked`).MatchString(list) {
 			t.Fatalf("the device is not shut out:\n%s", list)
 		}
 		m.Kill()

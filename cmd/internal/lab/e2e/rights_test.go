@@ -208,7 +208,7 @@ func TestRevokedCredentials(t *testing.T) {
 		t.Errorf("after --cascade:\n%s", left)
 	}
 	s.says("ends for 1 device", "network", "invitation", "revoke", "home", invitation.ID, "--cascade")
-	s.says("access ended", "network", "device", "show", "home", invited[0].id.Address.String())
+	s.says("expired", "network", "device", "show", "home", invited[0].id.Address.String())
 	s.says("member m2 joins", "changes", "--by", "TOKEN", "--what", "m2", "--since", "1h")
 	if log := m.Process().Output(); !strings.Contains(log, `by="token ci" what="create token`) {
 		t.Errorf("the log of the server lacks a change:\n%s", log)
@@ -305,7 +305,7 @@ func TestLogins(t *testing.T) {
 		status, _ := thief.try(http.MethodGet, "/networks", "")
 		return status == http.StatusUnauthorized
 	})
-	s.says("newcomer@example.net is shut out", "person", "shut-out", "newcomer@example.net")
+	s.says("newcomer@example.net is blocked", "person", "shut-out", "newcomer@example.net")
 
 	provider.QueueUser(account("eve", "/company/admins"))
 	output, code := s.testsSignIn(func(link string) { v.gets(http.StatusOK, "Nobody was let in", "GET "+link, "") })

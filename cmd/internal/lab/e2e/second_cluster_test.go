@@ -57,7 +57,7 @@ func TestRestoreFromTheSecondCluster(t *testing.T) {
 	bob.awaitOutput("DOES NOT ANSWER", "status")
 
 	next.refuses("this key does not open the backups", restore(stranger.recoveryKey())...)
-	next.says("stay out, unless you add --readmit: 1000000002 in home", restore(alice.recoveryKey(), "--at", bothIn, "--dry-run")...)
+	next.says("stay blocked, unless you add --readmit: 1000000002 in home", restore(alice.recoveryKey(), "--at", bothIn, "--dry-run")...)
 	next.says("back in network home: 1000000002", restore(alice.recoveryKey(), "--at", bothIn, "--readmit", "--dry-run")...)
 	next.must(restore(alice.recoveryKey())...)
 	next.start()

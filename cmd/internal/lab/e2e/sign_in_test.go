@@ -106,7 +106,7 @@ func TestSignIn(t *testing.T) {
 	v.gets(http.StatusForbidden, "without a sign-in", "POST /signin/phone", phoneForm(server))
 	s.ctl("sign-in", "network", "home", "--domain", "@example.net", "--for", "1s")
 	v.gets(http.StatusOK, "You are in", "POST /signin/phone", phoneForm(phone))
-	eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "access ended") })
+	eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "expired") })
 	signsIn(ann, http.StatusForbidden, "somebody else", s.signInPage(phone))
 
 	s.says("with 1 device", "person", "shut-out", "Ann@example.net")

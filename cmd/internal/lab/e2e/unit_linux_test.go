@@ -461,7 +461,7 @@ func (s server) upgrades(t *testing.T) {
 	s.run(t, "rootctl", "status")
 
 	s.configure(t, `listen = ["0.0.0.0:9993", "0.0.0.0:443"]`)
-	if out := s.run(t, "dpkg", "--install", "/release/"+deb); s.property(t, "MainPID") != after || !strings.Contains(out, "rootd 0.4.0 serves") {
+	if out := s.run(t, "dpkg", "--install", "/release/"+deb); s.property(t, "MainPID") != after || !strings.Contains(out, "rootd 0.4.0 is running") {
 		t.Errorf("not reloaded:\n%s", out)
 	}
 	t.Run("at a new port", func(t *testing.T) { s.answers(t, "203.0.113.1:443") })

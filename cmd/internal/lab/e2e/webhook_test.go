@@ -36,16 +36,16 @@ func TestWebhookCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	verifier.Store(v)
-	s.says("has taken the event", "webhook", "test", "chat")
+	s.says("the test event was delivered", "webhook", "test", "chat")
 	s.decode(&added, "webhook", "rotate", "chat")
-	s.says("has taken the event", "webhook", "test", "chat") // by the old secret
+	s.says("the test event was delivered", "webhook", "test", "chat") // by the old secret
 	s.decode(&added, "webhook", "rotate", "chat", "--now")
 	s.refuses("status 403", "webhook", "test", "chat")
 	if v, err = standardwebhooks.NewWebhook(added.Secret); err != nil {
 		t.Fatal(err)
 	}
 	verifier.Store(v)
-	s.says("has taken the event", "webhook", "test", "chat")
+	s.says("the test event was delivered", "webhook", "test", "chat")
 	s.refuses(`no format "teams"`, "webhook", "add", "other", server.URL, "--format", "teams")
 	s.refuses("one with that name", "webhook", "add", "Chat", server.URL)
 	s.refuses("not a URL", "webhook", "add", "other", "chat.example.net/hush")
