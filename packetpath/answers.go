@@ -24,8 +24,8 @@ func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
 	for i := range min(asked.Len(), maxWhois) {
 		a := asked.At(i)
 		w.inc(WhoisReceived)
-		if at != nil && w.planetRoot(a) != nil && w.notePulse(s, at) && w.hasPlanet(s) {
-			continue // the client has the identity, and one answer keeps its path alive
+		if at != nil && w.planetRoot(a) != nil && w.handlePulse(s, at, a) {
+			continue
 		}
 		if !s.whois.Take(w.now, 1, l.WhoisRate, l.WhoisBurst) {
 			w.inc(WhoisLimited)
@@ -44,12 +44,6 @@ func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
 			w.inc(WhoisAnswered)
 		}
 	}
-}
-
-// hasPlanet reports whether a client has the current planet, and that has several roots.
-func (w *worker) hasPlanet(s *session) bool {
-	world := w.root.view.State().Planet.World
-	return s.settled() && s.planet.Load() == world.Timestamp && len(world.Roots) > 1
 }
 
 // identity returns the identity of an address: this root, a hosted one, any peer of the cluster, or another root of the planet.

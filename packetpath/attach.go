@@ -71,8 +71,9 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 	if at != nil {
 		w.noteHello(s, at)
 	}
-	if !w.mayAnswerHello(s, at) && (at == nil || w.root.arrivals == nil || w.arrives(s, w.root.view.State(), at) == notSent) {
-		w.inc(HelloLimited)
+	refusal, refused := w.refusesHello(s, at)
+	if refused && (at == nil || w.root.arrivals == nil || w.arrives(s, w.root.view.State(), at) == notSent) {
+		w.inc(refusal)
 		w.await(s) // another member may have sent the peer here, and this view does not show it yet
 		return
 	}
@@ -160,16 +161,18 @@ func (w *worker) steer() {
 	w.steering = w.steering[:0]
 }
 
-// mayAnswerHello applies the limits per client and per endpoint. A client sends from several sockets at once, and each needs its answer.
-func (w *worker) mayAnswerHello(s *session, at *path) bool {
+// refusesHello applies the limits per endpoint and per client, and returns the counter of the one that applies. A client sends from
+// several sockets at once, and each needs its answer. Each socket sends a copy for every path of the client, and these need none.
+func (w *worker) refusesHello(s *session, at *path) (why Counter, refused bool) {
 	l := &w.root.limits
 	if at != nil {
 		last := at.answered.Load()
 		if w.now-last < helloPathEvery || !at.answered.CompareAndSwap(last, w.now) {
-			return false
+			return HelloRepeated, true
 		}
 	}
-	return s.hellos.Take(w.now, 1, l.HelloRate, l.HelloBurst) || w.limitedPeer(LimitHellos, s.id.Address)
+	allowed := s.hellos.Take(w.now, 1, l.HelloRate, l.HelloBurst) || w.limitedPeer(LimitHellos, s.id.Address)
+	return HelloLimited, !allowed
 }
 
 func (w *worker) okHello(protocol uint8, clock uint64, seen netip.AddrPort) vl1.OKHello {
@@ -316,7 +319,7 @@ func (w *worker) claim(s *session, at *path, member table.MemberID) {
 	}
 	s.claimed.set(w.now)
 	kind := kindClaim
-	if w.now-at.kept.Load() <= keptShorter {
+	if at.kept.since(w.now) <= keptShorter {
 		kind = kindKept
 	}
 	w.notifyAbout(member, kind, s.familyOf(at))
@@ -329,8 +332,9 @@ func (w *worker) keeps(s *session, at *path) {
 	if at.doubts.Load() > 0 && s.protocol() < echoUngated {
 		w.repeatChallenge(s, at)
 	}
-	before := at.kept.Swap(w.now)
-	if w.link == nil || w.now-before < keptEvery {
+	since := at.kept.since(w.now)
+	at.kept.set(w.now)
+	if w.link == nil || since < keptEvery {
 		return
 	}
 	state := w.root.view.State()
@@ -379,7 +383,7 @@ func (s *session) keptAt(v6 bool) (last int64) {
 	defer s.mu.Unlock()
 	for _, p := range s.paths {
 		if p.addr.Addr().Is4() != v6 {
-			last = max(last, p.kept.Load())
+			last = max(last, p.kept.ms())
 		}
 	}
 	return last

@@ -325,8 +325,9 @@ func TestHelloLimits(t *testing.T) {
 		c.okHello(c.hello(nil))
 		c.hello(nil)
 		c.silence() // one a second per endpoint
-		if n := l.count(packetpath.HelloLimited); n != 1 {
-			t.Errorf("limited %d, want 1", n)
+		stats := l.root.Stats()
+		if repeated := stats.Counters[packetpath.HelloRepeated]; repeated != 1 || stats.Dropped() != 0 {
+			t.Errorf("%d repeated and %d dropped, want 1 and 0: every healthy client sends such copies", repeated, stats.Dropped())
 		}
 		time.Sleep(time.Second)
 		c.okHello(c.hello(nil))

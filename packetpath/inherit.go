@@ -176,7 +176,8 @@ func (s *session) appendPaths(b []byte) []byte {
 		b = vl1.AppendEndpoint(vl1.AppendEndpoint(b, p.addr), netip.AddrPortFrom(p.local, 0))
 		b = append(binary.BigEndian.AppendUint16(b, uint16(p.port)), flags)
 		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, uint16(p.sentTo.Load())), uint32(p.rtt.Load()))
-		b = binary.BigEndian.AppendUint64(appendTimes(b, &p.heard, &p.proved, &p.kept, &p.echoed), p.echoID.Load())
+		b = binary.BigEndian.AppendUint64(appendTimes(b, &p.heard, &p.proved), uint64(p.kept.ms()))
+		b = binary.BigEndian.AppendUint64(appendTimes(b, &p.echoed), p.echoID.Load())
 		b[count]++
 	}
 	return b
@@ -339,9 +340,10 @@ func (d *importer) path(s *session) {
 	}
 	p.sentTo.Store(uint32(d.number(2)))
 	p.rtt.Store(int32(d.number(4)))
-	for _, t := range [...]*atomic.Int64{&p.heard, &p.proved, &p.kept, &p.echoed} {
-		t.Store(d.time())
-	}
+	p.heard.Store(d.time())
+	p.proved.Store(d.time())
+	p.kept.set(d.time())
+	p.echoed.Store(d.time())
 	p.confirmed.Store(flags&pathConfirmed != 0)
 	if id := d.number(8); flags&pathConfirmed == 0 { // on other paths, the old process may get the answer
 		p.echoID.Store(id)

@@ -13,11 +13,16 @@ import (
 //
 // A client with both families sends nothing in the other one for minutes, while its partners may use just that. So if it has partners, that
 // family gets an ECHO with each pulse.
+//
+// The client does not need the identities. It only needs some packet within 19 s, or it prefers any other path that has had one. So
+// a pulse that comes on time gets a NOP, and only every third does. Sends are most of what an idle device costs.
 const (
 	pulseEvery   = 5_000
 	pulseOverdue = pulseEvery + 500
 	slowPulse    = 25_000 // of a client in lowBandwidthMode, which is not watched
 	samePulse    = 1_000  // ms within which the requests of one pulse arrive
+	// pulseAckEvery is the least time, in ms, between two answers to the pulses on a path. It is half a pulse less than three of them.
+	pulseAckEvery = 3*pulseEvery - pulseEvery/2
 )
 
 // sincePulse returns the ms since the last pulse.
@@ -32,19 +37,36 @@ func (s *session) sincePulse(now int64) int64 {
 // relaysHere reports whether the pulse of a client comes to this member.
 func (s *session) relaysHere(now int64) bool { return s.sincePulse(now) <= pulseOverdue }
 
-// notePulse handles a direct request for the identity of a root. It reports whether the request belongs to a pulse that has had its answer.
-func (w *worker) notePulse(s *session, at *path) (answered bool) {
-	since, v6 := s.sincePulse(w.now), !at.addr.Addr().Is4()
-	if since < samePulse {
-		return true
+// handlePulse handles a direct request for the identity of a root. It returns false if the request must be answered with that identity.
+func (w *worker) handlePulse(s *session, at *path, root vl1.Address) (handled bool) {
+	since, world := s.sincePulse(w.now), w.root.view.State().Planet.World
+	hasPlanet := s.settled() && s.planet.Load() == world.Timestamp
+	if since < samePulse { // a pulse has a request for each root
+		return hasPlanet && len(world.Roots) > 1
 	}
+	w.notePulse(s, at, since)
+	hasIdentity := hasPlanet || s.settled() && root == w.root.self.Address
+	isOnTime := since > pulseEvery-samePulse && since <= pulseOverdue
+	if !hasIdentity || !isOnTime || !at.confirmed.Load() {
+		at.acked.Store(uint32(w.now))
+		return false
+	}
+	if uint32(w.now)-at.acked.Load() >= pulseAckEvery && w.now-at.answered.Load() >= pulseAckEvery {
+		at.acked.Store(uint32(w.now))
+		w.seal(at.origin, s, w.packet(s.id.Address, vl1.VerbNop))
+	}
+	return true
+}
+
+// notePulse records a pulse that comes so many ms after the last one.
+func (w *worker) notePulse(s *session, at *path, since int64) {
+	v6 := !at.addr.Addr().Is4()
 	s.pulsed.Store(uint32(w.now))
 	s.marks.set(markPulseV6, v6)
 	s.marks.set(markBrisk, since < slowPulse-samePulse || since > slowPulse+samePulse)
 	if at.confirmed.Load() && s.settled() && !s.probe.Load() && !w.attachedHere(s, v6) {
 		w.steerLater(s, at, true)
 	}
-	return false
 }
 
 // watchPulse begins to watch a client whose next pulse is due in five seconds.

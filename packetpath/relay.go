@@ -214,7 +214,7 @@ func (w *worker) mayIntroduce(source, dest vl1.Address, from origin) *session {
 	if at.addr != from.addr || !r.pairs.Due(source, dest, w.now, interval) {
 		return nil
 	}
-	at.kept.Store(w.now)
+	at.kept.set(w.now)
 	if !s.introductions.Take(w.now, 1, r.limits.IntroductionRate, r.limits.IntroductionBurst) {
 		w.inc(IntroductionsLimited)
 		w.limitedPeer(LimitIntroductions, source)

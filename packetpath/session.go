@@ -40,7 +40,8 @@ type path struct {
 	echoID    atomic.Uint64 // packet ID of that ECHO as sent; 0: answered
 	earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see repeatChallenge)
 	earlierID atomic.Uint64
-	kept      atomic.Int64  // ms, last packet of a kind that clients send only on paths that they keep (see keeps)
+	kept      stamp         // last packet of a kind that clients send only on paths that they keep (see keeps)
+	acked     atomic.Uint32 // low bits of the ms of the last answer to a pulse
 	rtt       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
 	credit    atomic.Int32  // bytes that it may get while it is not confirmed (budget.go)
 	confirmed atomic.Bool   // the peer answered an ECHO here

@@ -270,6 +270,7 @@ const (
 	MeasurementsFailed
 	MeasurementsAdopted
 	MeasurementsPostponed
+	HelloRepeated
 	numCounters
 )
 
@@ -301,6 +302,7 @@ var CounterDefs = [numCounters]CounterDef{
 	HelloReceived:         {"hello_packets", "HELLOs received."},
 	HelloAnswered:         {"hello_answered_packets", "HELLOs answered."},
 	HelloLimited:          {"hello_limited_packets", "Authentic HELLOs not answered because of limits.hello_*."},
+	HelloRepeated:         {"hello_repeated_packets", "Copies of a HELLO that was answered in the last second. Healthy devices send them."},
 	HelloOld:              {"hello_old_protocol_packets", "HELLOs ignored because of a protocol version below 4."},
 	ExtendedHello:         {"hello_extended_armor_packets", "HELLOs received with extended armor."},
 	BadMAC:                {"bad_mac_packets", "Packets dropped because their MAC was wrong."},
@@ -320,7 +322,7 @@ var CounterDefs = [numCounters]CounterDef{
 	SessionsFull:          {"sessions_full_packets", "Devices refused because peers.max_sessions was reached."},
 	Collisions:            {"identity_collision_packets", "HELLOs with an address that belongs to another identity, answered with an error."},
 	WhoisReceived:         {"whois_addresses", "Addresses requested by WHOIS."},
-	WhoisAnswered:         {"whois_answered_addresses", "Requested addresses that were answered."},
+	WhoisAnswered:         {"whois_answered_addresses", "Requested addresses that were answered with an identity. Keepalives need none."},
 	WhoisUnknown:          {"whois_unknown_addresses", "Requested addresses that are unknown."},
 	WhoisLimited:          {"whois_limited_addresses", "Requested addresses not answered because of limits.whois_*."},
 	EchoAnswered:          {"echo_answered_packets", "ECHOs answered."},

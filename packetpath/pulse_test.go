@@ -1,0 +1,92 @@
+package packetpath_test
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// pulse asks for the identities of roots, and returns the answers: I for an identity, n for a NOP, - for none. It takes five seconds.
+func (c *client) pulse(roots ...vl1.Address) string {
+	c.Helper()
+	next := time.Now().Add(5 * time.Second)
+	for _, root := range roots {
+		c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), root))
+	}
+	var answers string
+	for p := c.next(); p != nil; p = c.next() {
+		if inRe, _, _, err := vl1.DecodeOK(p); err == nil && inRe == vl1.VerbWhois {
+			answers += "I"
+		} else if p.Verb() == vl1.VerbNop {
+			answers += "n"
+		}
+	}
+	time.Sleep(time.Until(next))
+	if answers == "" {
+		return "-"
+	}
+	return answers
+}
+
+// TestAnswersToPulses: a client prefers a path only while it has had a packet there in the last 19 s. So no four pulses in a row may go
+// without an answer. A client that may lack an identity gets it.
+func TestAnswersToPulses(t *testing.T) {
+	const (
+		current = 1000 // the planet of a client, see helloMessage
+		newer   = 2000
+		lost    = "?"
+	)
+	for _, tc := range []struct {
+		name   string
+		minor  byte
+		planet uint64
+		roots  int
+		want   string
+	}{
+		{"one root", 14, current, 1, "I - - n - - n - - n"},
+		{"two roots", 14, current, 2, "I - - n - - n"},
+		{"a pulse is lost", 14, current, 1, "I - ? I - - n"},
+		{"an old planet with one root", 14, newer, 1, "I - - n - - n"},
+		{"an old planet, which may lack the other root", 14, newer, 2, "II I I nI"},
+		{"a client without a pulse", 8, current, 1, "I I I I"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				c := l.client(1, "192.0.2.7:40000")
+				roots := l.publishRoots(tc.planet, tc.roots)
+				c.hello(func(h *vl1.Hello) { h.Minor = tc.minor })
+				c.pulse() // answers the challenge
+				var got []string
+				for want := range strings.FieldsSeq(tc.want) {
+					if want == lost {
+						c.pulse()
+						got = append(got, lost)
+						continue
+					}
+					got = append(got, c.pulse(roots...))
+				}
+				if got := strings.Join(got, " "); got != tc.want {
+					t.Errorf("answers %q, want %q", got, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// publishRoots adds a planet with this root and others to the log, and returns their addresses.
+func (l *lab) publishRoots(timestamp uint64, n int) (roots []vl1.Address) {
+	l.Helper()
+	w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: timestamp, UpdateKey: l.signs.Public()}
+	for i := range n {
+		id, at := identity(l, 2*i).Identity, netip.AddrFrom4([4]byte{10, 0, byte(i), 1})
+		w.Roots = append(w.Roots, vl1.Root{Identity: id, Endpoints: []netip.AddrPort{netip.AddrPortFrom(at, 9993)}})
+		roots = append(roots, id.Address)
+	}
+	w.Sign(l.signs)
+	l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+	return roots
+}
