@@ -103,12 +103,12 @@ func (r *Root) NewMessenger() *Messenger { return &Messenger{w: r.newWorker(0)} 
 // Flush sends the buffered packets.
 func (m *Messenger) Flush() { m.w.end() }
 
-// Answer sends an OK with a payload to the device that asked. It returns false if no confirmed path leads there.
+// Answer sends an OK with a payload to the device that asked, compressed. It returns false if no confirmed path leads there.
 func (m *Messenger) Answer(q *NetworkRequest, payload []byte) bool {
 	m.w.begin()
 	p := m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbOK)
 	p = binary.BigEndian.AppendUint64(append(p, byte(vl1.VerbNetworkConfigRequest)), q.id)
-	return m.reply(q, append(p, payload...))
+	return m.reply(q, vl1.Compress(append(p, payload...), m.w.plain))
 }
 
 // Refuse answers a request with an error.

@@ -2,6 +2,7 @@ package packetpath_test
 
 import (
 	"context"
+	"crypto/rand"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,7 +71,9 @@ func requestAtAnotherMember(t *testing.T, wasThere bool) {
 		otherRoot.send(relayed)
 
 		asked, out := <-requests, l.nodes[0].root.NewMessenger()
-		out.Answer(asked, make([]byte, 1000))
+		config := make([]byte, 1000)
+		_, _ = rand.Read(config) // so that it does not shrink
+		out.Answer(asked, config)
 		out.PushRevocations(l.self.Address, device.id.Address, asked, []byte{0})
 		out.Flush()
 		for _, want := range []vl1.Verb{vl1.VerbOK, vl1.VerbNetworkCredentials} {

@@ -149,7 +149,7 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		return
 	}
 	id := p.ID()
-	if vl1.Dearmor(p, &d.key) != nil || d.system != nil && d.system(p) {
+	if p = opened(p, &d.key); p == nil || d.system != nil && d.system(p) {
 		return
 	}
 	now := time.Now()
@@ -203,6 +203,17 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		}
 		d.last = now
 	}
+}
+
+// opened returns a packet decrypted and decompressed, or nil.
+func opened(p vl1.Packet, key *vl1.Key) vl1.Packet {
+	if vl1.Dearmor(p, key) != nil {
+		return nil
+	}
+	if p.Compressed() {
+		p, _ = vl1.Decompress(p, make([]byte, vl1.MaxPacket))
+	}
+	return p
 }
 
 func (d *device) packet(v vl1.Verb) vl1.Packet {

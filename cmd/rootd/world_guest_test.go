@@ -283,7 +283,8 @@ func (s *stock) overhear(b []byte, from netip.AddrPort) {
 	} else if p.Source() == s.g.hosted.Address {
 		controller = s.g.hosted
 	}
-	if key, _ := s.id.Agree(&controller.Key); vl1.Dearmor(p, &key) != nil {
+	key, _ := s.id.Agree(&controller.Key)
+	if p = opened(p, &key); p == nil {
 		return
 	}
 	chunk := p.Payload()

@@ -262,7 +262,7 @@ func (w *worker) answer(
 		return earlier
 	})
 	update := to.routes.updateID(rand.Uint32() | 1)
-	vl2.Chunks(n.ID, update, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
+	vl2.AnswerChunks(n.ID, update, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
 	w.noteHopUser(key, &plan, to.routes)
 	w.announceHops(ctx, key, &plan)

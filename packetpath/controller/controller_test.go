@@ -144,7 +144,7 @@ func BenchmarkRefresh(b *testing.B) {
 				if name == "new" {
 					held = 0
 				}
-				vl2.Chunks(id, 1, c.configure(&e, to, seen, held, self), self, func([]byte) {})
+				vl2.AnswerChunks(id, 1, c.configure(&e, to, seen, held, self), self, func([]byte) {})
 			}
 		})
 	}

@@ -56,6 +56,7 @@ func DecodeRequest(b []byte) (r Request, err error) {
 
 const (
 	maxChunk      = 9740 // bytes of data in the largest chunk that clients accept
+	chunkHeader   = 10   // bytes of a chunk before its data
 	ChunkOverhead = 126  // bytes of a chunk in addition to its data
 )
 
@@ -73,14 +74,18 @@ const (
 //	30+n 96  signature of all before its type
 func AppendChunk(b []byte, network NetworkID, update uint64, config Dictionary, index, n int, signer Signer) []byte {
 	start := len(b)
-	b = binary.BigEndian.AppendUint64(b, uint64(network))
-	b = binary.BigEndian.AppendUint16(b, uint16(n))
-	b = append(append(b, config[index:index+n]...), 0)
+	b = append(appendChunkData(b, network, config[index:index+n]), 0)
 	b = binary.BigEndian.AppendUint64(b, update)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(config)))
 	b = binary.BigEndian.AppendUint32(b, uint32(index))
 	sig := signer.Sign(b[start:])
 	return appendSignature(b, &sig)
+}
+
+func appendChunkData(b []byte, network NetworkID, data []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, uint64(network))
+	b = binary.BigEndian.AppendUint16(b, uint16(len(data)))
+	return append(b, data...)
 }
 
 // Chunks calls yield with the chunks of a configuration, which are as few as possible.
@@ -89,6 +94,17 @@ func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, 
 	for index := 0; index < len(config); index += maxChunk {
 		yield(AppendChunk(buf, network, update, config, index, min(maxChunk, len(config)-index), signer))
 	}
+}
+
+// AnswerChunks is [Chunks] for the answer to a request. A configuration that fits into one chunk goes without a signature: the chunk ends
+// after its data. Clients accept that form only in a packet of the controller itself, whose MAC proves the sender. A push cannot use
+// it, because it has no update ID for the device to confirm.
+func AnswerChunks(network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
+	if len(config) > maxChunk {
+		Chunks(network, update, config, signer, yield)
+		return
+	}
+	yield(appendChunkData(make([]byte, 0, chunkHeader+len(config)), network, config))
 }
 
 // AppendRevocations appends the payload of a NETWORK_CREDENTIALS packet that holds revocations and nothing else. A device reads

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -360,6 +361,34 @@ func TestChunkVectors(t *testing.T) {
 		})
 	}
 }
+
+// TestAnswerChunks: an answer has no signature if it is one chunk. Clients take no larger configuration without.
+func TestAnswerChunks(t *testing.T) {
+	const network, largest = vl2.NetworkID(0x5ac2acf3d2000001), 9740
+	for size, want := range map[int][]int{
+		1:           {10 + 1},
+		largest:     {10 + largest},
+		largest + 1: {largest + vl2.ChunkOverhead, 1 + vl2.ChunkOverhead},
+	} {
+		config := bytes.Repeat([]byte{'x'}, size)
+		var sizes []int
+		var data []byte
+		vl2.AnswerChunks(network, 1, config, blankSigner{}, func(chunk []byte) {
+			if got := vl2.NetworkID(binary.BigEndian.Uint64(chunk)); got != network {
+				t.Errorf("a chunk names the network %v, want %v", got, network)
+			}
+			sizes = append(sizes, len(chunk))
+			data = append(data, chunk[10:10+binary.BigEndian.Uint16(chunk[8:])]...)
+		})
+		if !slices.Equal(sizes, want) || !bytes.Equal(data, config) {
+			t.Errorf("%d bytes: chunks of %v bytes with %d of data, want chunks of %v", size, sizes, len(data), want)
+		}
+	}
+}
+
+type blankSigner struct{}
+
+func (blankSigner) Sign([]byte) (blank vl1.Signature) { return blank }
 
 func TestRequest(t *testing.T) {
 	meta := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("pv", 12).AppendUint("majv", 1).AppendUint("minv", 14).AppendUint("revv", 1).AppendUint("revr", 1).AppendText("o", "linux/x86_64")

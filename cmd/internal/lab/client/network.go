@@ -33,11 +33,16 @@ type configChunk struct {
 
 func (c *configChunk) isLast() bool { return c.index+len(c.data) == c.total }
 
-func decodeChunk(b []byte) (c configChunk, ok bool) {
-	if len(b) < vl2.ChunkOverhead {
+// decodeChunk reads a chunk in a packet. Like a real client, it takes an unsigned one only from the controller, as a whole configuration.
+func decodeChunk(pkt vl1.Packet, b []byte) (c configChunk, ok bool) {
+	if len(b) < 10 {
 		return c, false
 	}
 	n := int(binary.BigEndian.Uint16(b[8:]))
+	if len(b) == 10+n {
+		isController := pkt.Source() == vl2.NetworkID(binary.BigEndian.Uint64(b)).Controller()
+		return configChunk{data: b[10:], update: binary.BigEndian.AppendUint64(nil, pkt.ID()), total: n}, isController
+	}
 	if len(b) < n+vl2.ChunkOverhead {
 		return c, false
 	}
@@ -46,8 +51,8 @@ func decodeChunk(b []byte) (c configChunk, ok bool) {
 }
 
 // onConfig handles a chunk of a configuration. The first chunk has the revision and the time. The last one completes the configuration.
-func (c *Client) onConfig(e *Env, r *peer, b []byte) {
-	chunk, ok := decodeChunk(b)
+func (c *Client) onConfig(e *Env, r *peer, pkt vl1.Packet, body []byte) {
+	chunk, ok := decodeChunk(pkt, body)
 	if !ok {
 		return
 	}
@@ -62,7 +67,7 @@ func (c *Client) onConfig(e *Env, r *peer, b []byte) {
 
 // confirmConfig answers the last chunk of a pushed configuration. Real clients call that message an answer to an ECHO.
 func (c *Client) confirmConfig(e *Env, p *path, r *peer, pkt vl1.Packet) {
-	if chunk, ok := decodeChunk(pkt.Payload()); ok && chunk.isLast() {
+	if chunk, ok := decodeChunk(pkt, pkt.Payload()); ok && chunk.isLast() {
 		body := slices.Concat(pkt.Payload()[:8], chunk.update)
 		c.reply(e, p, r, vl1.AppendOKEcho(c.begin(e, r.id.Address, vl1.VerbOK), pkt.ID(), body))
 	}

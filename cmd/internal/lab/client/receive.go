@@ -193,7 +193,7 @@ func (c *Client) onOK(e *Env, p *path, r *peer, pkt vl1.Packet) {
 			}
 		}
 	case vl1.VerbNetworkConfigRequest:
-		c.onConfig(e, r, body)
+		c.onConfig(e, r, pkt, body)
 	}
 	c.heard(e, p, r, pkt.Hops(), vl1.VerbOK)
 }

@@ -99,7 +99,7 @@ func (d *device) listen() {
 			continue
 		}
 		id := p.ID()
-		if vl1.Dearmor(p, &d.key) != nil {
+		if p = opened(p, &d.key); p == nil {
 			continue
 		}
 		if p.Verb() == vl1.VerbHello {
@@ -119,6 +119,15 @@ func (d *device) listen() {
 		default: // the channel is full: drop the packet
 		}
 	}
+}
+
+// opened returns a packet decrypted and decompressed, or nil.
+func opened(p vl1.Packet, key *vl1.Key) vl1.Packet {
+	if vl1.Dearmor(p, key) != nil {
+		return nil
+	}
+	p, _ = vl1.Decompress(p, make([]byte, vl1.MaxPacket))
+	return p
 }
 
 // assemble returns the packet that a datagram is or completes, or nil.

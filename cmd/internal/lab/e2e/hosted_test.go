@@ -29,7 +29,10 @@ func (d *device) facing(t *testing.T, controller vl1.Identity) *device {
 			case <-stop:
 				return
 			case p := <-d.peers:
-				if p.Source() == controller.Address && vl1.Dearmor(p, &c.key) == nil {
+				if p.Source() != controller.Address {
+					continue
+				}
+				if p = opened(p, &c.key); p != nil {
 					c.heard <- p
 				}
 			}

@@ -64,8 +64,7 @@ func (d *device) pushed(t *testing.T, verb vl1.Verb) vl1.Packet {
 func (d *device) config(t *testing.T, chunk []byte) vl2.Dictionary {
 	t.Helper()
 	n := int(binary.BigEndian.Uint16(chunk[8:]))
-	signature := vl1.Signature(chunk[30+n:])
-	if !d.root.Key.Verify(chunk[:27+n], &signature) {
+	if isSigned := len(chunk) > 10+n; isSigned && !d.root.Key.Verify(chunk[:27+n], (*vl1.Signature)(chunk[30+n:])) {
 		t.Error("the signature of a configuration is wrong")
 	}
 	c := vl2.Dictionary(bytes.Clone(chunk[10 : 10+n]))
