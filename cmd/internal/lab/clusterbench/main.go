@@ -1,7 +1,7 @@
 // Clusterbench measures real members on loopback: packets, changes, idleness, floods and large files. With -base it measures a second
 // build in turns with the first, and fails if the first is worse beyond the noise. Changes are also compared with etcd, if it is in PATH.
 //
-// docs/performance.md has the methods and the results. Linux only.
+// docs/internals/measurements.md has the methods and the results. Linux only.
 package main
 
 import (
