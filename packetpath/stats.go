@@ -483,7 +483,8 @@ func ratesBetween(a, b *Stats, d time.Duration) *admin.Rates {
 	}
 }
 
-// Dropped returns the number of packets that clients might have expected to be answered or relayed.
+// Dropped returns the number of packets that clients might have expected to be answered or relayed. Copies do not count: a
+// healthy client sends the same HELLO from each of its sockets.
 func (s *Stats) Dropped() (n uint64) {
 	for _, c := range drops {
 		n += s.Counters[c]
@@ -494,7 +495,7 @@ func (s *Stats) Dropped() (n uint64) {
 var drops = [...]Counter{
 	Junk, RelayNoRoute, RelayHopLimit, RelayLimited,
 	FragmentsDropped, HelloLimited, HelloOld, BadMAC, BadPacket,
-	UnknownPeer, SuiteRefused, UnconfirmedWithheld, Replayed,
+	UnknownPeer, SuiteRefused, UnconfirmedWithheld,
 	NewcomersLimited, NewcomersDropped, NewcomersInvalid, KnownDropped,
 	SessionsFull, WhoisLimited, EchoLimited, GatherLimited,
 }
