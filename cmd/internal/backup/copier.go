@@ -38,6 +38,8 @@ type pace struct{ idle, busy time.Duration }
 var (
 	nearby  = pace{idle: time.Minute, busy: 5 * time.Second}
 	metered = pace{idle: 570 * time.Second, busy: 30 * time.Second} // each request to a bucket costs money
+	// A check reads from every member of the other cluster. Once a minute, that would be a quarter of an idle leader's traffic.
+	atOtherCluster = pace{idle: metered.idle, busy: nearby.busy}
 )
 
 type copyOptions struct {

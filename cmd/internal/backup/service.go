@@ -193,7 +193,7 @@ func (s *Service) start(ctx context.Context, p plan, state *fsm.State, remote Pl
 	case p.kind == admin.CopyDisk:
 		o.place = onDisk(s.o.Dir.Path)
 	case p.kind == admin.CopyCluster:
-		o.place = remote
+		o.place, o.pace = remote, atOtherCluster
 	case s.o.File != nil:
 		secrets = *s.o.File
 		o.place, o.onlyKeep, keep = InStore(s.o.FileStore), true, agent.Keep(secrets.Keep)
