@@ -195,25 +195,33 @@ func partition(_ context.Context, l *lab) (damage, repair action) {
 			}
 		}
 	})
-	const why = "a client has one TCP relay (service/OneService.cpp:2592 of 1.14.1), and its partners relay all packets through one " +
-		"member (Switch::_trySend in node/Switch.cpp), so a device is cut off together with its relay"
-	for _, d := range l.devices {
-		if d.onlyTCP && d.relay == m.name {
-			began := time.Now()
-			damage.limit = &clientLimit{device: d, why: why, measured: func(now time.Time) time.Duration { return now.Sub(began) }}
-		}
-	}
+	damage.limit = l.cutOffWithRelay(m)
 	return damage, repair
 }
 
+// cutOffWithRelay returns the limit of the device whose TCP relay is one of the members, or nil if there is none.
+func (l *lab) cutOffWithRelay(members ...*member) *clientLimit {
+	const why = "a client has one TCP relay (service/OneService.cpp:2592 of 1.14.1), and its partners relay all packets through one " +
+		"member (Switch::_trySend in node/Switch.cpp), so a device is cut off together with its relay"
+	for _, d := range l.devices {
+		if d.onlyTCP && slices.Contains(names(members...), d.relay) {
+			began := time.Now()
+			return &clientLimit{device: d, why: why, measured: func(now time.Time) time.Duration { return now.Sub(began) }}
+		}
+	}
+	return nil
+}
+
 func clustersApart(_ context.Context, l *lab) (damage, repair action) {
-	return l.toggle("alice and bob", func(broken bool) {
+	damage, repair = l.toggle("alice and bob", func(broken bool) {
 		for _, a := range l.cluster(alice) {
 			for _, b := range l.cluster(bob) {
 				l.world.Cut(a.name, b.name, broken)
 			}
 		}
 	})
+	damage.limit = l.cutOffWithRelay(l.fleet()...) // its partner may relay through the other cluster
+	return damage, repair
 }
 
 // upgrade uses rootctl restart, which takes the turns of an upgrade with the same program.
