@@ -302,6 +302,9 @@ func (f *FSM) levelHandoff(r *table.Record, h *Handoff, now uint32) bool {
 	return true
 }
 
+// failoverForgetsLevel is the feature level from which a failover removes the member that last handed the peer off.
+const failoverForgetsLevel = 6
+
 // rescued records that a peer arrived by failover. The redirect gave its path priority 3, and each pin adds 2.
 func (f *FSM) rescued(r *table.Record, h *Handoff, now uint32) bool {
 	x := &r.Handoff
@@ -310,6 +313,9 @@ func (f *FSM) rescued(r *table.Record, h *Handoff, now uint32) bool {
 	}
 	push(r, RescuePushes+RescuePins, now)
 	x.At = now
+	if f.st.Feature() >= failoverForgetsLevel {
+		x.From = 0 // a move to that member would no longer undo a handoff
+	}
 	if !prefersOnly(r) {
 		raisePrio(x, h.V6, 3+2*RescuePins)
 	}
