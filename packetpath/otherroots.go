@@ -92,6 +92,11 @@ type watchedRoot struct {
 // inDoubt reports whether the address counts as well, but has missed its last probe.
 func (o *watchedRoot) inDoubt() bool { return o.Verdict == RootWell && o.history.Missed() > 0 }
 
+// needsRetry reports whether more probes are needed at once to tell why the last one was missed.
+func (o *watchedRoot) needsRetry() bool {
+	return o.retries() || o.Verdict == RootWell && o.mayBeNewLoss()
+}
+
 // rootEvent is a packet of another root, on its way from a worker to the maintenance loop.
 type rootEvent struct {
 	kind  rootEventKind
@@ -107,6 +112,7 @@ const (
 	rootAnswered rootEventKind = iota
 	rootLooped
 	rootEchoed
+	rootAskedLoop // it has sent a packet to loopAddress
 )
 
 // noteRoot passes the payload of a probe or of its answer to the maintenance loop.
@@ -143,6 +149,9 @@ func (w *worker) loopBack(b []byte, hopByte int, from origin) {
 	if hopByte != headHops || b[hopByte]&7 != 0 || !w.fromRoot(from) {
 		w.inc(RelayNoRoute)
 		return
+	}
+	if len(b) >= vl1.HeaderLen {
+		w.noteRoot(rootAskedLoop, vl1.Packet(b).Payload(), from)
 	}
 	b[hopByte]++
 	vl1.Packet(b).Source().Put(b[8:])
@@ -224,7 +233,7 @@ func (w *worker) probeDue(b *rootWatch, mine share) {
 }
 
 func (w *worker) reasonsFor(b *rootWatch, o *watchedRoot, mine share) probeReasons {
-	r := probeReasons{retries: o.retries(), alert: w.now < o.askedUntilMs, assigned: mine.has(o.place), via: o.to == w.around.via}
+	r := probeReasons{retries: o.needsRetry(), alert: w.now < o.askedUntilMs, assigned: mine.has(o.place), via: o.to == w.around.via}
 	rootIsWell, rootIsWatched := false, false
 	for _, other := range b.all {
 		if other.Root != o.Root {
@@ -321,13 +330,21 @@ func (b *rootWatch) handle(e rootEvent) {
 	}
 	for _, o := range b.all {
 		switch {
-		case e.kind == rootEchoed:
-			if e.flags&flagLoops != 0 && e.from == o.Endpoint.Addr() {
-				o.loopsUntilMs = e.atMs + rootLoopsFor
+		case e.kind == rootEchoed || e.kind == rootAskedLoop:
+			if e.from == o.Endpoint.Addr() {
+				o.noteProbe(e)
 			}
 		case e.token == o.token:
 			o.noteAnswer(e)
 		}
+	}
+}
+
+// noteProbe handles a probe that the address has sent to this member.
+func (o *watchedRoot) noteProbe(e rootEvent) {
+	o.sendsMs = e.atMs
+	if e.kind == rootEchoed && e.flags&flagLoops != 0 {
+		o.loopsUntilMs = e.atMs + rootLoopsFor
 	}
 }
 
@@ -395,7 +412,7 @@ func (o *watchedRoot) patience() int64 {
 	switch {
 	case o.rtt == 0:
 		return firstPatience
-	case o.retries():
+	case o.needsRetry():
 		return rootRetryEvery
 	}
 	return min(o.rtt*5/4+rootRetryEvery, rootProbeEvery)

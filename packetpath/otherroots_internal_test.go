@@ -9,6 +9,7 @@ import (
 )
 
 // Each letter is a probe: g is answered and relayed, a is only answered, and - is lost. w is lost, too, but another member has an answer.
+// s is lost, but the address sends a probe of its own.
 func TestVerdictOnAnotherRoot(t *testing.T) {
 	lossy := strings.Repeat("g-", 10)
 	for _, c := range []struct {
@@ -28,6 +29,9 @@ func TestVerdictOnAnotherRoot(t *testing.T) {
 		{name: "another member reached it at first", probes: "g--w----------", want: RootSilent},
 		{name: "loss explains a long silence", probes: lossy + "g--------------", want: RootWell},
 		{name: "dies on a lossy line", probes: lossy + "g---------------", want: RootSilent},
+		{name: "loss begins", probes: "g--s-----------", want: RootWell},
+		{name: "sends, but does not receive", probes: "g--s--s--s--s--s", want: RootSilent},
+		{name: "sent before it died", probes: "gsg------", want: RootSilent},
 		{name: "an outage is not loss", probes: "g----------ggg------", want: RootSilent},
 		{name: "not back yet", probes: "g------gg-gg", want: RootSilent},
 		{name: "back", probes: "g------ggg", want: RootWell},
@@ -44,6 +48,9 @@ func TestVerdictOnAnotherRoot(t *testing.T) {
 			now += rootRetryEvery
 			if result == 'w' {
 				e.witnessedMs = now
+			}
+			if result == 's' {
+				e.sendsMs = now
 			}
 			e.add(result == 'g' || result == 'a', result == 'g', now)
 			got = e.verdict(got, !c.alone, now)

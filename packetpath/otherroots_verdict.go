@@ -57,6 +57,7 @@ type rootEvidence struct {
 	history     loss.History
 	runSinceMs  int64 // when the present run of good or of missed probes began
 	witnessedMs int64 // when another member last reached the address
+	sendsMs     int64 // when the address last sent a probe of its own to this member
 }
 
 // add adds the result of a probe.
@@ -78,6 +79,12 @@ func (e *rootEvidence) unreached() bool { return e.history.Failed(rootLeastMisse
 // retries reports whether the last probe was missed, and more are needed to tell why.
 func (e *rootEvidence) retries() bool { return e.history.Missed() > 0 && !e.unreached() }
 
+// mayBeNewLoss reports whether the address misses probes, but still sends its own. The history knows nothing of loss that has just begun,
+// so such an address needs as many missed probes as one with any loss.
+func (e *rootEvidence) mayBeNewLoss() bool {
+	return e.counts.unanswered > 0 && e.sendsMs >= e.runSinceMs && e.history.Missed() < rootMostMissed
+}
+
 // verdict returns the verdict that follows the present one. An address stays well while loss explains its silence, or another member
 // reaches it: then the fault is on the way there.
 func (e *rootEvidence) verdict(present RootVerdict, hasWitnesses bool, now int64) RootVerdict {
@@ -91,7 +98,7 @@ func (e *rootEvidence) verdict(present RootVerdict, hasWitnesses bool, now int64
 		return present
 	}
 	mayBeWitnessed := now-e.runSinceMs < witnessesWithin || now-e.witnessedMs < witnessFor
-	if !e.unreached() || present == RootWell && hasWitnesses && mayBeWitnessed {
+	if !e.unreached() || present == RootWell && (hasWitnesses && mayBeWitnessed || e.mayBeNewLoss()) {
 		return present
 	}
 	return next
@@ -99,7 +106,7 @@ func (e *rootEvidence) verdict(present RootVerdict, hasWitnesses bool, now int64
 
 // probeReasons are the reasons for probes of one address.
 type probeReasons struct {
-	retries  bool // see [rootEvidence.retries]
+	retries  bool // see [watchedRoot.needsRetry]
 	alert    bool // another member has asked about it, or another address of its root is in doubt
 	assigned bool // this member watches it for the cluster
 	open     bool // it is new, or has failed after it was well
