@@ -99,7 +99,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 		report = w.report(state)
 		ok.Report = &report
 	}
-	if at != nil && w.now-s.worlds.Load() >= w.root.limits.PlanetInterval.Milliseconds() {
+	if at != nil && s.worlds.since(w.now) >= w.root.limits.PlanetInterval.Milliseconds() {
 		if at.confirmed.Load() {
 			ok.Worlds = w.worldsFor(s, &h, state)
 		} else if worlds := w.worldsFor(s, &h, state); worlds != nil {
@@ -287,7 +287,7 @@ func (w *worker) place(s *session, at *path, due bool) {
 			w.observe(s, at)
 		case notSent:
 			if s.settled() {
-				w.take(s, at)
+				w.takeFrom(member, s, at)
 				return
 			}
 			w.claim(s, at, member)
@@ -332,6 +332,9 @@ func (w *worker) keeps(s *session, at *path) {
 	if at.doubts.Load() > 0 && s.protocol() < echoUngated {
 		w.repeatChallenge(s, at)
 	}
+	if s.main[family(at.addr.Addr())].Load() != at {
+		w.followSocket(s, at)
+	}
 	since := at.kept.since(w.now)
 	at.kept.set(w.now)
 	if w.link == nil || since < keptEvery {
@@ -344,10 +347,27 @@ func (w *worker) keeps(s *session, at *path) {
 	}
 	if member, ok := state.AttachedIn(&words, !at.addr.Addr().Is4()); ok && member != w.root.member && w.arrives(s, state, at) == notSent {
 		if s.settled() {
-			w.take(s, at) // it has paths to two members, and uses this one
+			w.takeFrom(member, s, at)
 		} else {
 			w.claim(s, at, member)
 		}
+	}
+}
+
+// followSocket makes the path of a request the main one. A HELLO confirms the paths of all sockets of a client, but the client uses one,
+// and a redirect on another may have too low a priority to replace it.
+func (w *worker) followSocket(s *session, at *path) {
+	present := s.bestFor(at.addr.Addr()).Load()
+	if present == nil || present.addr.Addr() != at.addr.Addr() || present.tcp || at.tcp || !s.settled() {
+		return // a roam or a connection decides between such paths
+	}
+	s.mu.Lock()
+	s.main[family(at.addr.Addr())].Store(at)
+	s.bestFor(at.addr.Addr()).Store(at)
+	s.best.CompareAndSwap(present, at)
+	s.mu.Unlock()
+	if present != at {
+		w.revoke(s.id.Address)
 	}
 }
 
@@ -462,6 +482,12 @@ func (w *worker) take(s *session, at *path) {
 	}
 }
 
+// takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
+func (w *worker) takeFrom(member table.MemberID, s *session, at *path) {
+	s.marks.set(markAlsoAt(member), true)
+	w.take(s, at)
+}
+
 // prove reports whether the peer has just proved that it receives on a path. If not, prove sends an ECHO, and the answer makes this member
 // take the peer.
 func (w *worker) prove(s *session, at *path) bool {
@@ -550,7 +576,7 @@ func (w *worker) await(s *session) {
 		return
 	}
 	s.spoke.Store(w.now)
-	if s.waits.CompareAndSwap(false, true) {
+	if s.marks.setNew(markWaits) {
 		w.waiting = append(w.waiting, s)
 	}
 }

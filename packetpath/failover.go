@@ -243,6 +243,9 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	}
 	for _, failure := range c.failures[known:] {
 		c.pinOffered(failure)
+		for shard := range sessionShards {
+			c.w.root.sessions.each(shard, func(s *session) { c.resetIfAlsoAt(s, failure.Dead) })
+		}
 	}
 	c.collect(ctx, state)
 	for i := len(c.failures) - 1; i >= known; i-- {

@@ -14,6 +14,7 @@ type offer struct {
 	sinceMs    int64
 	shardsLeft int // of the sessions, still to be searched
 	peers      []lost
+	late       []lost // the log names another successor, which may be a standby, too; it goes first
 }
 
 // offerToLost knocks at the peers of members that have been silent for long.
@@ -37,19 +38,49 @@ func (c *Failover) offerToLost() {
 			o.shardsLeft--
 			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
 		}
+		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && len(w.root.requests) < roamQueue/2 {
+			peer := o.late[len(o.late)-1]
+			o.late = o.late[:len(o.late)-1]
+			if w.memberOf(peer.peer, !peer.v4) == member {
+				c.knockAsStandby(peer, o)
+			}
+		}
 	}
 }
 
+// offerTo knocks at a peer of the silent member, now or later. A former standby stays one for a while. If two knocked at once, both would
+// redirect the peer to themselves, and it might stay with the one that the log does not name.
 func (c *Failover) offerTo(s *session, member table.MemberID, o *offer) {
-	w := c.w
-	at := w.root.standbyPath(s.id.Address)
-	if at == nil {
+	w, state := c.w, c.w.root.view.State()
+	c.resetIfAlsoAt(s, member)
+	var rec table.Record
+	if w.root.standbyPath(s.id.Address) == nil || !state.PeerKeyless(s.id.Address, &rec) {
 		return
 	}
 	peer := lost{peer: s.id.Address, v4: w.memberOf(s.id.Address, false) == member, v6: w.memberOf(s.id.Address, true) == member}
-	if peer.v4 || peer.v6 {
+	switch {
+	case !peer.v4 && !peer.v6:
+	case w.root.successorFor(state, &rec, peer.v4, peer.v6, member) == w.root.member:
+		c.knockAsStandby(peer, o)
+	default:
+		o.late = append(o.late, peer)
+	}
+}
+
+func (c *Failover) knockAsStandby(peer lost, o *offer) {
+	s, at := c.w.root.sessions.get(peer.peer), c.w.root.standbyPath(peer.peer)
+	if s != nil && at != nil {
 		o.peers = append(o.peers, peer)
-		w.request(request{kind: kindKnock, s: s, at: at})
+		c.w.request(request{kind: kindKnock, s: s, at: at})
+	}
+}
+
+// resetIfAlsoAt resets a client of this member that may also have a path to a failed one. The client may be using that path, and no
+// failover would move it, because the log has it here.
+func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
+	if s.marks.has(markAlsoAt(failed)) {
+		s.marks.set(markAlsoAt(failed), false)
+		c.knockIfHere(s)
 	}
 }
 

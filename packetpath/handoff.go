@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"context"
+	"encoding/binary"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -30,6 +31,7 @@ const (
 	considerEvery    = 60_000 // ms between two decisions about a peer that stays
 	drainEvery       = 5_000  // the same for a member that drains
 	newsInLog        = 3_000  // ms after which the log has what this member has reported
+	failureInLog     = 10_000 // ms after which the log shows that a member or its endpoint has failed
 	followMembersFor = 90_000 // ms after a member has started or stopped in which each visit decides again
 	freshEnough      = 60_000 // ms since the last packet on the path of a redirect: the NAT must still be open
 	hintQueue        = 4096   // peers that wait for the handoff manager
@@ -102,8 +104,7 @@ func (s *session) considerSoon(now int64) { s.considered.set(min(s.considered.ms
 
 // considerNotBefore postpones the next decision about the peer.
 func (s *session) considerNotBefore(ms int64) {
-	const roundUp = 999 // a stamp has whole seconds
-	s.considered.set(max(s.considered.ms(), ms+roundUp))
+	s.considered.set(max(s.considered.ms(), ms+stampPrecision-1))
 }
 
 // unpack returns the record of a peer without the key. It is valid until the next call.
@@ -136,9 +137,9 @@ func (w *worker) wanted(state *fsm.State, a vl1.Address, words *table.Words, v6 
 	return to
 }
 
-// mayGo reports whether the log accepts a handoff of the peer from this member. It returns false for the target 0.
+// mayGo reports whether this member hears the target, and the log accepts a handoff of the peer to it. It returns false for the target 0.
 func (w *worker) mayGo(state *fsm.State, rec *table.Record, v6 bool, to table.MemberID) bool {
-	return to != 0 && state.MayHandOff(rec, v6, w.root.member, epochOf(rec, v6), to) == fsm.Accepted
+	return to != 0 && w.around.hears(to) && state.MayHandOff(rec, v6, w.root.member, epochOf(rec, v6), to) == fsm.Accepted
 }
 
 func drains(state *fsm.State, id table.MemberID) bool {
@@ -223,21 +224,26 @@ func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 	l.arrived.Store(true)
 	if o := l.origin.Load(); o != nil {
 		var space [32]byte
-		w.notify(member, kindMain, vl1.AppendEndpoint(s.id.Address.Append(space[:0]), o.addr))
+		b := vl1.AppendEndpoint(s.id.Address.Append(space[:0]), o.addr)
+		w.notify(member, kindMain, binary.BigEndian.AppendUint32(b, uint32(min(s.greeted.since(w.now), helloEvery))))
 	}
 	w.sendPartners(member, s)
 	return true
 }
 
-// mainPath handles a message with the endpoint at which the previous member reached a peer.
+// mainPath handles a message with the endpoint at which the previous member reached a peer, and the age of its last regular HELLO.
 func (w *worker) mainPath(b []byte) {
 	if len(b) < vl1.AddressLen {
 		return
 	}
 	s := w.root.sessions.get(vl1.AddressFrom(b))
-	ep, _, err := vl1.DecodeEndpoint(b[vl1.AddressLen:])
-	if s != nil && err == nil && ep.IsValid() {
-		s.findMain(ep)
+	ep, size, err := vl1.DecodeEndpoint(b[vl1.AddressLen:])
+	if s == nil || err != nil || !ep.IsValid() {
+		return
+	}
+	s.findMain(ep)
+	if age := b[vl1.AddressLen+size:]; len(age) >= 4 {
+		s.greeted.set(w.now - int64(binary.BigEndian.Uint32(age)))
 	}
 }
 
@@ -248,12 +254,30 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 	switch p.Verb() {
 	case vl1.VerbMulticastLike:
 		w.like(s.id.Address, p)
+		w.redirectAgain(s, at)
+	case vl1.VerbWhois, vl1.VerbMulticastGather, vl1.VerbNetworkConfigRequest, vl1.VerbFrame, vl1.VerbExtFrame:
+		w.redirectAgain(s, at)
 	case vl1.VerbHello:
 		l := &s.leaving[family(at.addr.Addr())]
 		if l.arrived.Load() && s.claimed.since(w.now) > mutedClaims {
 			s.claimed.set(w.now)
 			w.notifyAbout(table.MemberID(l.to.Load()), kindClaim, s.familyOf(at))
 		}
+	}
+}
+
+// redirectAgain handles a request of a client that has reached its new member, but still prefers this one. The redirect went to a socket
+// whose path had a lower priority. One on the path of the request replaces that path. It is sent once, because clients count redirects.
+func (w *worker) redirectAgain(s *session, at *path) {
+	l := &s.leaving[family(at.addr.Addr())]
+	first := l.origin.Load()
+	isOverdue := l.arrived.Load() && s.called.since(w.now) >= callTakes && !s.marks.has(markSentTwice)
+	if !isOverdue || !s.settled() || first == nil || first.addr.Addr() != at.addr.Addr() { // only that address has answered
+		return
+	}
+	if to, ok := endpointFor(w.root.view.State(), table.MemberID(l.to.Load()), !at.addr.Addr().Is4(), w.root.arrivedBy(at)); ok {
+		s.marks.set(markSentTwice, true)
+		w.sealWith(at.origin, &s.key, w.suiteFor(s), w.redirectPacket(s, redirectPath(to))) // seal sends nothing to a peer that is away
 	}
 }
 
@@ -308,7 +332,7 @@ func (w *worker) passToManager() {
 		select {
 		case w.root.arrivals <- s:
 		default:
-			s.waits.Store(false)
+			s.marks.set(markWaits, false)
 			w.inc(HandoffHintsDropped)
 		}
 	}
@@ -468,7 +492,7 @@ func (c *handoffManager) begin(state *fsm.State) {
 			c.wait(s)
 			continue
 		}
-		s.waits.Store(false)
+		s.marks.set(markWaits, false)
 		if c.w.now-s.spoke.Load() < behindFor { // a packet came in the meantime
 			c.waitFor(s)
 		}
@@ -518,14 +542,14 @@ func (c *handoffManager) wait(s *session) {
 	if len(c.fresh) < hintQueue {
 		c.fresh = append(c.fresh, freshPeer{s: s, due: c.w.now + freshAgain})
 	} else {
-		s.waits.Store(false)
+		s.marks.set(markWaits, false)
 	}
 }
 
 // waitFor polls a peer for a while.
 func (c *handoffManager) waitFor(s *session) {
 	s.spoke.Store(c.w.now)
-	if s.waits.CompareAndSwap(false, true) {
+	if s.marks.setNew(markWaits) {
 		c.wait(s)
 	}
 }
@@ -551,7 +575,10 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 		if guess := c.measureIfDue(state, s, &rec, v6); !guess {
 			measured = w.root.measurementOf(state, s, v6)
 		}
-		if to := w.target(state, &rec, v6, measured); to != 0 && w.portFits(state, s.freshest(v6, w.now), to) {
+		to := w.target(state, &rec, v6, measured)
+		if to != 0 && s.wasJustTakenFrom(to, w.now) {
+			s.considerSoon(w.now)
+		} else if to != 0 && w.portFits(state, s.freshest(v6, w.now), to) {
 			c.offer(s, &rec, v6, to)
 			return true
 		}
@@ -561,6 +588,12 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 		}
 	}
 	return here
+}
+
+// wasJustTakenFrom reports whether a knock has brought the peer here from a member a moment ago. The log may not show yet that the other
+// member has failed, and a handoff to it would leave the peer without a path.
+func (s *session) wasJustTakenFrom(member table.MemberID, now int64) bool {
+	return s.marks.has(markAlsoAt(member)) && s.called.since(now) < failureInLog
 }
 
 // busy reports whether there is a step for the peer that may not be in the log yet.
@@ -656,7 +689,8 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 	w := c.w
 	t, ok := state.Member(m.target)
 	at := m.s.freshest(m.v6, w.now)
-	if !ok || state.StatusOf(m.target) != fsm.StatusUp || t.Draining() || t.PlanetOf(m.v6) == 0 || fsm.ChecksPlanet(rec.Protocol) && t.PlanetOf(m.v6) > rec.Planet || at == nil {
+	isUp := ok && state.StatusOf(m.target) == fsm.StatusUp && !t.Draining() && w.around.hears(m.target)
+	if !isUp || t.PlanetOf(m.v6) == 0 || fsm.ChecksPlanet(rec.Protocol) && t.PlanetOf(m.v6) > rec.Planet || at == nil {
 		return c.cancel(m)
 	}
 	m.targetEpoch, m.origin, m.port = t.Epoch, at.origin, w.root.arrivedBy(at)
@@ -670,6 +704,7 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 	l.arrived.Store(false)
 	l.origin.Store(&m.origin)
 	l.to.Store(uint32(m.target))
+	m.s.marks.set(markSentTwice, false)
 	w.revoke(m.s.id.Address)
 	w.inc(HandoffsSent)
 	if protocol := m.s.protocol(); protocol != 0 && protocol <= introduces {
@@ -688,9 +723,15 @@ func redirectPath(to netip.AddrPort) vl1.DirectPath {
 }
 
 func (w *worker) sendRedirect(on origin, s *session, paths ...vl1.DirectPath) {
+	w.seal(on, s, w.redirectPacket(s, paths...))
+	s.called.set(w.now)
+	s.marks.set(marksAlsoAt, false) // the client drops its other paths
+}
+
+func (w *worker) redirectPacket(s *session, paths ...vl1.DirectPath) vl1.Packet {
 	p := vl1.AppendPushDirectPaths(w.packet(s.id.Address, vl1.VerbPushDirectPaths), paths...)
 	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-	w.seal(on, s, p)
+	return p
 }
 
 func (c *handoffManager) cancel(m *move) (over bool) {

@@ -157,7 +157,8 @@ func (e *exporter) session(s *session) {
 			}
 		}
 	}
-	e.record(recordSession, s.appendPaths(b))
+	b = binary.BigEndian.AppendUint64(s.appendPaths(b), uint64(s.greeted.ms()))
+	e.record(recordSession, binary.BigEndian.AppendUint32(b, s.marks.bits.Load()&uint32(marksAlsoAt)))
 }
 
 func (s *session) appendPaths(b []byte) []byte {
@@ -311,6 +312,10 @@ func (d *importer) session() *session {
 	}
 	if s.best.Load() == nil {
 		s.choose()
+	}
+	if len(d.rest) > 0 { // older versions end here
+		s.greeted.set(d.time())
+		s.marks.set(mark(d.number(4))&marksAlsoAt, true)
 	}
 	return s
 }

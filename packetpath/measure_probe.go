@@ -84,7 +84,7 @@ func (w *worker) sessionForMember(peer vl1.Address, percent int) (s *session, is
 	if err != nil {
 		return nil, false
 	}
-	created := &session{id: id, key: key}
+	created := w.newSession(id, key)
 	created.heard.Store(w.now)
 	s = r.sessions.insert(created)
 	return s, s == created

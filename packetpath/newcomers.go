@@ -206,13 +206,23 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 			return nil
 		}
 	}
-	s := w.addSession(&session{id: id, key: key}, from, p.Suite() == vl1.SuitePoly1305)
+	s := w.addSession(w.newSession(id, key), from, p.Suite() == vl1.SuitePoly1305)
 	if s == nil || s.id != id {
 		w.inc(SessionsFull)
 		return nil
 	}
 	if !known {
 		w.inc(NewcomersAccepted)
+	}
+	return s
+}
+
+// newSession returns a session with what the log knows about its peer.
+func (w *worker) newSession(id vl1.Identity, key vl1.Key) *session {
+	s := &session{id: id, key: key}
+	var rec table.Record
+	if w.root.view.State().PeerKeyless(id.Address, &rec) {
+		s.takeVersion(&rec)
 	}
 	return s
 }

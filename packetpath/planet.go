@@ -37,7 +37,7 @@ func (w *worker) worldsFor(s *session, h *vl1.Hello, state *fsm.State) []byte {
 		}
 	}
 	if worlds != nil {
-		s.worlds.Store(w.now)
+		s.worlds.set(w.now)
 	}
 	return worlds
 }
@@ -70,7 +70,7 @@ func (w *worker) sendWorlds(s *session, at *path, request uint64, worlds []byte)
 // it again after its next request.
 func (w *worker) updatePlanet(s *session, b *rttBook) {
 	p, has := w.root.view.State().Planet, s.planet.Load()
-	if p == nil || has == 0 || has >= p.World.Timestamp || b.planets == 0 || w.now-s.worlds.Load() < w.root.limits.PlanetInterval.Milliseconds() {
+	if p == nil || has == 0 || has >= p.World.Timestamp || b.planets == 0 || s.worlds.since(w.now) < w.root.limits.PlanetInterval.Milliseconds() {
 		return
 	}
 	if w.isRoot(s.id) {
@@ -88,7 +88,7 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 		return
 	}
 	b.planets--
-	s.worlds.Store(w.now)
+	s.worlds.set(w.now)
 	s.nudged.set(w.now)
 	w.inc(WorldsSent)
 	w.budget = unlimited
@@ -114,7 +114,7 @@ func (w *worker) nudge(s *session, at *path, b *rttBook, p *fsm.Planet) {
 // planetUnconfirmed reports whether a client was sent a planet, and has not shown yet that it has it.
 func (w *worker) planetUnconfirmed(s *session) bool {
 	p := w.root.view.State().Planet
-	return p != nil && s.worlds.Load() != 0 && s.planet.Load() < p.World.Timestamp
+	return p != nil && s.worlds.ms() != 0 && s.planet.Load() < p.World.Timestamp
 }
 
 // askPlanet sends a HELLO, which the client answers with its planet.

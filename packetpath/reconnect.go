@@ -187,9 +187,7 @@ func (c *reconnector) contact() {
 		}
 		if s := c.prepare(vl1.Identity{Address: rec.Address, Key: rec.Key}, rec.V4, rec.V6); s != nil {
 			s.planet.Store(rec.Planet)
-			if rec.Protocol != 0 {
-				s.version.Store(packVersion(rec.Protocol, rec.Major, rec.Minor, rec.Revision))
-			}
+			s.takeVersion(&rec)
 			c.send(attempt{s: s})
 		}
 	}

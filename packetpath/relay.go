@@ -269,7 +269,7 @@ type LinkSender interface {
 //	kept       peer 5 | family: your peer keeps a path to this member; release it if it keeps none to you
 //	standby    peer 5 | family: you are the standby of my peer; the answer is ready if the NAT is not open
 //	follow     peer 5 | family: this member has this family of the peer; check whether the other one should follow
-//	main       peer 5 | endpoint: where the member that sent the peer used to reach it
+//	main       peer 5 | endpoint where the member that sent the peer used to reach it | ms since its regular HELLO 4, from feature level 6 on
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	upstream   see [Upstream.FromMember]

@@ -93,6 +93,7 @@ func (w *worker) knock(b *roamBook, s *session, at *path) {
 	if r == nil {
 		return
 	}
+	s.called.set(w.now)
 	r.on, r.bothFamilies = s.adopt(at, w.now), true
 	w.beginReset(r, r.on)
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -73,8 +74,8 @@ type session struct {
 	id           vl1.Identity
 	first        path // the first element of paths, and the only one of most clients; here a relay finds it without another load
 
-	// main is the path on whose socket the client was redirected, by family; nil: unknown. The client prefers it. Relays and redirects use
-	// it before the paths of other sockets.
+	// main is the path that the client prefers, by family: the one that it was redirected on, or last sent a request on; nil: unknown.
+	// Relays and redirects use it before the paths of other sockets.
 	main [2]atomic.Pointer[path]
 	key  vl1.Key
 
@@ -82,7 +83,8 @@ type session struct {
 	marks    marks
 	observed stamp         // last report to the proposer
 	pulsed   atomic.Uint32 // low bits of the ms of its last pulse
-	worlds   atomic.Int64  // ms, last time that a world was sent
+	worlds   stamp         // last time that a world was sent
+	greeted  stamp         // its last HELLO that no redirect or knock has caused, here or at its former member (restart.go)
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
 	nudged  stamp         // last time that it was made to send a request
@@ -94,7 +96,7 @@ type session struct {
 	gathers       Bucket
 	introductions Bucket                    // introductions because of packets of this peer
 	awaited       [2]atomic.Int64           // ms, by family: until then this member takes the peer if it proves that it receives
-	waits         atomic.Bool               // the handoff manager polls it
+	called        stamp                     // last redirect or knock from this member
 	told          atomic.Uint32             // low bits of the ms of the last credentials of the root, see Root.GotCredentials
 	spoke         atomic.Int64              // ms, of the last event that started the polling
 	leaving       [2]leaving                // by family
@@ -134,9 +136,22 @@ const (
 	markProbed                      // this member probes it for another one
 	markSpared                      // the last sweep has not reset it, because it relayed through this member
 	markUnrecorded                  // the log did not have it at the last check
+	markSentTwice                   // the redirect of its last handoff was repeated
+	markWaits                       // the handoff manager polls it
+
+	// marksAlsoAt are the members from which this one has taken it without a redirect. It may still have a path to them.
+	marksAlsoAt mark = 0xffff << 16
 )
 
+// markAlsoAt returns the one of marksAlsoAt for a member. Members whose IDs differ by a multiple of 16 share it.
+func markAlsoAt(id table.MemberID) mark { return 1 << (16 + id%16) }
+
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
+
+// setNew sets a mark, and reports whether it was not set before.
+func (m *marks) setNew(which mark) bool {
+	return !m.has(which) && m.bits.Or(uint32(which))&uint32(which) == 0
+}
 
 func (m *marks) set(which mark, on bool) {
 	switch {
@@ -150,6 +165,8 @@ func (m *marks) set(which mark, on bool) {
 
 // stamp is a time with a precision of a second. A session has many.
 type stamp struct{ s atomic.Uint32 } // since 1970
+
+const stampPrecision = 1_000 // ms
 
 func (t *stamp) set(now int64) { t.s.Store(uint32(now / 1000)) }
 
@@ -188,6 +205,13 @@ func packVersion(protocol, major, minor byte, revision uint16) uint64 {
 
 func unpackVersion(v uint64) (protocol, major, minor byte, revision uint16) {
 	return byte(v >> 32), byte(v >> 24), byte(v >> 16), uint16(v)
+}
+
+// takeVersion gives a new session the version that the log has for its peer. The next HELLO, which names it, may be minutes away.
+func (s *session) takeVersion(rec *table.Record) {
+	if rec.Protocol != 0 {
+		s.version.Store(packVersion(rec.Protocol, rec.Major, rec.Minor, rec.Revision))
+	}
 }
 
 // heardFrom records an authentic direct packet (hops 0). It returns the path of the packet, which may be new and unconfirmed, or nil if the

@@ -1,0 +1,200 @@
+package packetpath_test
+
+import (
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// steeredLab has two members, which hand all clients to the one that the test chooses.
+type steeredLab struct {
+	*lab
+	wanted atomic.Uint32 // 0: clients stay
+	silent atomic.Uint32 // the member that the other one does not hear
+}
+
+// OfferHandoffs implements [packetpath.HandoffSink].
+func (l *steeredLab) OfferHandoffs(steps []fsm.Handoff) { l.apply(fsm.Handoffs(slices.Clone(steps))) }
+
+func inSteeredLab(t *testing.T, f func(*steeredLab)) {
+	t.Helper()
+	l := &steeredLab{}
+	options := func(o *packetpath.Options) {
+		o.KeepWarm, o.Handoffs = 25*time.Second, l
+		o.Steer = func(*fsm.State, *table.Record, bool) table.MemberID { return table.MemberID(l.wanted.Load()) }
+		o.Silence = func(member uint16) (time.Duration, bool) {
+			if l.silent.Load() == uint32(member) {
+				return time.Minute, true
+			}
+			return 0, true
+		}
+	}
+	inCluster(t, 2, options, func(in *lab) {
+		l.lab = in
+		l.rescue(nil)
+		f(l)
+	})
+}
+
+// started lets a client send HELLO, and answer what follows.
+func started(c *client) *probedClient {
+	live := &probedClient{client: c}
+	c.hello(nil)
+	live.live(time.Second)
+	return live
+}
+
+func (c *client) pulse() { c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), c.self.Address)) }
+
+// liveWithPulse handles packets for a while, and sends the request of a client every five seconds.
+func (c *probedClient) liveWithPulse(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		c.pulse()
+		c.live(4 * time.Second)
+	}
+}
+
+// memberInLog returns the member that has the client's IPv4 in the log.
+func (c *client) memberInLog() table.MemberID {
+	synctest.Wait()
+	var rec table.Record
+	c.fsm.View().Peer(c.id.Address, &rec)
+	member, _ := c.fsm.View().State().Attached(&rec, false)
+	return member
+}
+
+// awaitRedirect handles packets until the client gets a redirect.
+func (c *probedClient) awaitRedirect() {
+	c.Helper()
+	for end := time.Now().Add(2 * time.Minute); len(c.redirects) == 0; c.live(time.Millisecond) {
+		if time.Now().After(end) {
+			c.Fatal("no redirect")
+		}
+	}
+}
+
+// A HELLO confirms the paths of all sockets. A redirect on one that the client does not use would leave it with its old member.
+func TestRedirectGoesToTheSocketInUse(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		c.pulse()
+		c.live(time.Second)
+		c.hello(nil)
+		started(c.from("192.0.2.7:40001"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		if c.redirects[0] != l.nodes[1].v4 {
+			t.Errorf("redirected to %v", c.redirects)
+		}
+	})
+}
+
+func TestRedirectIsRepeatedOnceIfTheClientStays(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		c.at = l.nodes[1]
+		c.hello(nil)
+		c.live(3 * time.Second)
+		if member := c.memberInLog(); member != 2 || len(c.redirects) != 1 {
+			t.Fatalf("the client is at member %d, after redirects to %v", member, c.redirects)
+		}
+		c.at = l.nodes[0]
+		c.liveWithPulse(15 * time.Second)
+		if want := []netip.AddrPort{l.nodes[1].v4, l.nodes[1].v4}; !slices.Equal(c.redirects, want) {
+			t.Errorf("redirected to %v, want %v", c.redirects, want)
+		}
+	})
+}
+
+// The log has a dead member up for some seconds, and longer without a quorum.
+func TestNoHandoffToASilentMember(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.silent.Store(2)
+		c.liveWithPulse(time.Second)
+		l.wanted.Store(2)
+		c.liveWithPulse(2 * time.Minute)
+		if len(c.redirects) > 0 {
+			t.Fatalf("redirected to %v", c.redirects)
+		}
+		l.silent.Store(0)
+		c.awaitRedirect()
+	})
+}
+
+// After a handoff, the regular HELLO comes less than 225 s after the one that the redirect has caused.
+func TestRegularHelloAfterAHandoffIsNoRestart(t *testing.T) {
+	for after, isRestart := range map[time.Duration]bool{225 * time.Second: false, 150 * time.Second: true} {
+		inSteeredLab(t, func(l *steeredLab) {
+			began := time.Now()
+			c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+			partner := started(l.clientAt(1, 2, "192.0.2.8:9993")).client
+			l.wanted.Store(2)
+			c.awaitRedirect()
+			c.at = l.nodes[1]
+			c.hello(nil)
+			c.liveWithPulse(time.Second)
+			partner.raw(frame(partner, c.client, 0))
+			c.reports() // live cannot read a relayed packet
+			var answering sync.WaitGroup
+			answering.Go(func() {
+				for time.Since(began) < after+10*time.Second {
+					partner.next()
+				}
+			})
+			c.liveWithPulse(after - time.Since(began))
+			resets := l.sum(packetpath.PathResets)
+			c.hello(nil)
+			c.from("192.0.2.7:40001").hello(nil)
+			c.liveWithPulse(10 * time.Second)
+			answering.Wait()
+			if got := l.sum(packetpath.PathResets) > resets; got != isRestart {
+				t.Errorf("a HELLO %v after the first one: the partner is reset: %t", after, got)
+			}
+		})
+	}
+}
+
+// A member that has restarted, or was a standby, gets no HELLO from a client that turns to it.
+func TestPulseMovesAClientWithoutAHello(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		c.at = l.nodes[1]
+		c.liveWithPulse(time.Second)
+		if member := c.memberInLog(); member != 2 {
+			t.Errorf("the pulse goes to member 2, but the log has the client at %d", member)
+		}
+	})
+}
+
+// A client with paths to two members may use either. The log names one, so the failure of the other causes no failover.
+func TestClientWithAPathToAFailedMemberIsReset(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		both := started(l.clientAt(1, 1, "192.0.2.7:40000"))
+		both.at = l.nodes[0]
+		started(both.client)
+		other := started(l.clientAt(0, 2, "192.0.2.8:40000"))
+		if member := both.memberInLog(); member != 1 {
+			t.Fatalf("the log has the client at member %d", member)
+		}
+		l.nodes[1].stop()
+		l.lose(2)
+		if reported, _ := both.reports(); len(reported) == 0 {
+			t.Error("the client is not reset")
+		}
+		if reported, _ := other.reports(); len(reported) > 0 {
+			t.Error("a client that never used the failed member is reset")
+		}
+	})
+}
