@@ -10,8 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// pulse asks for the identities of roots, and returns the answers: I for an identity, n for a NOP, - for none. It takes five seconds.
-func (c *client) pulse(roots ...vl1.Address) string {
+// answersTo asks for the identities of roots, and returns the answers of five seconds: I for an identity, n for a NOP, - for none.
+func (c *client) answersTo(roots ...vl1.Address) string {
 	c.Helper()
 	next := time.Now().Add(5 * time.Second)
 	for _, root := range roots {
@@ -59,15 +59,15 @@ func TestAnswersToPulses(t *testing.T) {
 				c := l.client(1, "192.0.2.7:40000")
 				roots := l.publishRoots(tc.planet, tc.roots)
 				c.hello(func(h *vl1.Hello) { h.Minor = tc.minor })
-				c.pulse() // answers the challenge
+				c.answersTo() // answers the challenge
 				var got []string
 				for want := range strings.FieldsSeq(tc.want) {
 					if want == lost {
-						c.pulse()
+						c.answersTo()
 						got = append(got, lost)
 						continue
 					}
-					got = append(got, c.pulse(roots...))
+					got = append(got, c.answersTo(roots...))
 				}
 				if got := strings.Join(got, " "); got != tc.want {
 					t.Errorf("answers %q, want %q", got, tc.want)
