@@ -125,11 +125,11 @@ func (r *report) clean() {
 	for _, text := range texts {
 		*text = printable(*text)
 	}
-	kept := 0
-	maps.DeleteFunc(r.Addresses, func(name, address string) bool {
-		kept++
-		return kept > maxMembers || !join.ValidName(name) || join.CheckAddress(address) != nil
-	})
+	maps.DeleteFunc(r.Addresses, func(name, address string) bool { return !join.ValidName(name) || join.CheckAddress(address) != nil })
+	sorted := slices.Sorted(maps.Keys(r.Addresses)) // each report must keep the same ones, or each would cause a log entry
+	for _, name := range sorted[min(len(sorted), maxMembers):] {
+		delete(r.Addresses, name)
+	}
 }
 
 func (f *Fleet) handleReport(w http.ResponseWriter, req *http.Request) {

@@ -13,6 +13,7 @@ func TestNamesOfThePages(t *testing.T) {
 		"zt.example.net:8443": "https://zt.example.net:8443", "bücher.example": "https://xn--bcher-kva.example",
 		"http://localhost:9998": "http://localhost:9998", "[2001:db8::1]": "https://[2001:db8::1]",
 		"2001:DB8:0::1": "https://[2001:db8::1]", "203.0.113.1": "https://203.0.113.1",
+		"zt.example.net:0443": "https://zt.example.net", "zt.example.net:0": "", "zt.example.net:84433": "",
 		"http://zt.example.net": "", "zt.example.net/rootd": "", "a;b.example": "", "$(id).example": "", "ann@example.net": "",
 	} {
 		if got, err := cleanURL(typed); got != want || (err == nil) != (want != "") {

@@ -1,6 +1,7 @@
 package portal
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -8,6 +9,7 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -108,13 +110,16 @@ func cleanURL(text string) (string, error) {
 		ip = ip.Unmap()
 		host = ip.String() // as in a certificate
 	}
+	port, portErr := strconv.ParseUint(cmp.Or(u.Port(), "443"), 10, 16)
 	switch {
+	case portErr != nil || port == 0:
+		return "", admin.Refuse("", "the port must be a number from 1 to 65535", "write zt.example.net, or zt.example.net:8443")
 	case err != nil || host == "" || strings.HasSuffix(host, ".") || ip.Zone() != "":
 		return "", admin.Refuse("", "that is not a domain name", "write one such as zt.example.net")
 	case u.Scheme != "https" && (u.Scheme != "http" || host != "localhost" && !ip.IsLoopback()):
 		return "", admin.Refuse("", "the portal needs https://, because devices run what it sends", "")
-	case u.Port() != "" && u.Scheme+u.Port() != "https443":
-		host = net.JoinHostPort(host, u.Port())
+	case u.Port() != "" && (u.Scheme != "https" || port != 443):
+		host = net.JoinHostPort(host, strconv.FormatUint(port, 10))
 	case ip.Is6():
 		host = "[" + host + "]"
 	}
