@@ -179,7 +179,7 @@ func newBackupSet(e *env) *cobra.Command {
 			return e.print(s, err, func() {
 				if e.printSchedule(s); o.newKey != "" {
 					e.printf("\nMove %s to a safe place away from the members: nothing else opens the backups.\n", o.newKey)
-					e.printf("Then show that copy to the cluster: rootctl backup confirm-key\n")
+					e.printf("Then check that copy: rootctl backup confirm-key\n")
 				}
 			})
 		},

@@ -73,7 +73,7 @@ func (e *env) readKeyFromOutside(file string) (snapshot.Key, error) {
 	if e.isKeyOfMember(file) {
 		return snapshot.Key{}, &userError{
 			what: "this is the key in the data directory, which is lost with the server",
-			hint: "copy it to a safe place first, and show that copy: rootctl backup confirm-key asks you to paste it",
+			hint: "copy it to a safe place first, and check that copy: rootctl backup confirm-key asks you to paste it",
 		}
 	}
 	if file != "-" {

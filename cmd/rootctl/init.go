@@ -334,9 +334,9 @@ const portsHint = "If this machine has a firewall, open the ports that this comm
 // printNext prints the next steps. If given is set, the planet existed before, so clients may have it already.
 func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, recoveryKey string) {
 	if running {
-		e.printf("\nrootd is running as the service %s.\n%s\n", e.instance.Unit(), portsHint)
+		e.printf("\nrootd is running as the service %s.", e.instance.Unit())
 	}
-	e.printf("\nNext:\n")
+	e.printf("\n%s\n\nNext:\n", portsHint)
 	switch flags, settings := from.listen(); {
 	case running:
 		e.printStep(1, "Create a network:", e.commandLine("network create home"))

@@ -134,6 +134,9 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 		return
 	}
 	e.printf("Invitation %s lets %s.\n", v.ID, terms)
+	if v.ForSeconds > 0 {
+		e.printf("The access of each device ends after %s.\n", admin.SecondsText(v.ForSeconds))
+	}
 	if len(v.GatewayTo) > 0 {
 		e.printf("\nOn Linux:\n\n  %s\n\n", v.Shell)
 		if slices.ContainsFunc(v.GatewayTo, func(p netip.Prefix) bool { return p.Bits() == 0 }) {

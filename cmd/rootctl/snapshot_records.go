@@ -17,7 +17,7 @@ func (e *env) printRecordsDiff(d *admin.RecordsDiff, most int, more string) {
 	t := newTable(e.stdout, "RECORD", "", "OLD", "NEW")
 	for _, r := range listed {
 		if r.What == admin.RecordStays {
-			t.row(r.Name, "stays", orDash(r.Old), "(then: "+orDash(r.New)+")")
+			t.row(r.Name, "stays", orDash(r.Old), "(in the backup: "+orDash(r.New)+")")
 		} else {
 			t.row(r.Name, r.What, orDash(r.Old), orDash(r.New))
 		}

@@ -82,7 +82,7 @@ func (e *env) printToken(t *admin.NewToken) {
 		"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
 		"uses", uses,
 		"note", t.Note,
-		"dials", strings.Join(t.Addresses, " "),
+		"members", strings.Join(t.Addresses, " "),
 		"trusts", t.CA,
 	)
 	if onlyPrivate(t.Addresses) {

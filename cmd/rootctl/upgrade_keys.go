@@ -117,7 +117,7 @@ func describeTrust(keys program.Keys) string {
 	if len(keys) == 0 {
 		return "runs no programs from the network; see rootctl upgrade trust --help"
 	}
-	return "runs programs that key " + strings.Join(keys.IDs(), " or ") + " has signed, unless upgrade.accept is false"
+	return "accepts releases that are signed with key " + strings.Join(keys.IDs(), " or ")
 }
 
 func newUpgradeTrust(e *env) *cobra.Command {

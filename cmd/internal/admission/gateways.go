@@ -78,7 +78,7 @@ func checkSite(s *fsm.State, v *records.Invitation, who Applicant) error {
 	}
 	for _, target := range v.GatewayTo {
 		if netadmin.GatewaysElsewhere(s, n.Network, target, who.Address, site) != "" {
-			const text = "%s has a gateway already, which is not known to have the public address of this device. " +
+			const text = "%s has a gateway already, and this device seems to have another public IP address. " +
 				"If both are in the same LAN, ask for an invitation with --same-lan. Two different LANs need different ranges."
 			return &Rejection{http.StatusConflict, fmt.Sprintf(text, target)}
 		}

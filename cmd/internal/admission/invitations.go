@@ -195,7 +195,7 @@ func (a *Service) addNames(ctx context.Context, n *network.Entry, q *admin.Invit
 	if err != nil {
 		return []string{"devices get no names, because the service dns was not added: " + err.Error()}
 	}
-	return []string{"added the service dns, so that devices have names: " + changed.ServiceText(&changed.Services[0])}
+	return []string{"added the service dns, which gives the devices " + changed.ServiceText(&changed.Services[0])}
 }
 
 // Invitations implements [admin.Invitations].

@@ -81,7 +81,7 @@ func keyReminders(state *fsm.State, dataDir string) (all []problem.Problem) {
 	if keyIsOnServer(dataDir) {
 		steps := "copy it to a safe place"
 		if unconfirmed != "" {
-			steps += ", show that copy to rootctl backup confirm-key"
+			steps += ", check that copy with rootctl backup confirm-key"
 		}
 		all = append(all, problem.RecoveryKeyOnServer.Newf("",
 			"%s is still on this server, where it is lost with the server and opens all backups to an intruder: %s, then delete it here",
@@ -89,7 +89,7 @@ func keyReminders(state *fsm.State, dataDir string) (all []problem.Problem) {
 	}
 	if unconfirmed != "" {
 		all = append(all, problem.RecoveryKeyUnconfirmed.Newf("",
-			"no operator has shown a copy of the recovery key (%.16s...), without which no backup can be restored: "+
+			"no operator has confirmed a copy of the recovery key (%.16s...), without which no backup can be restored: "+
 				"run rootctl backup confirm-key; if the key is lost: rootctl backup set --new-key FILE", unconfirmed))
 	}
 	return all

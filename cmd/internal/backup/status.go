@@ -221,7 +221,7 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 			"no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status"))
 	default:
 		all = append(all, problem.BackupNotSurviving.New("", "no backup would survive this cluster: all are on the disks of its members; "+
-			"add a second cluster (rootctl token create --second-cluster) or a store (rootctl backup set --store)"))
+			"add a store (rootctl backup set --store) or a second cluster (rootctl token create --second-cluster)"))
 	}
 	if why := s.Overdue(now); why != "" && s.o.File == nil { // with a file, it is among the problems of the member
 		all = append(all, problem.BackupOverdue.New("", why+"; see rootctl backup status"))

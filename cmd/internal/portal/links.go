@@ -56,12 +56,12 @@ func (p *Portal) AddressNotes() []string {
 	name, named := p.nameLink(p.lastReach().ownKey)
 	switch {
 	case !named || p.lastReach().nameFails():
-		return append(notes, "browsers warn of the link until the cluster has a domain name or a certificate for its address: "+
+		return append(notes, "a browser shows a certificate warning for this server until you give it a certificate: "+
 			"rootctl portal set NAME|ADDRESS")
 	case isAddress(name.URL) && p.pages().ACME != nil:
 		return notes
 	}
-	return []string{"browsers warn of the link unless they trust the certificate of " + hostOf(name.URL) + "; the install commands pin its key"}
+	return []string{"a browser shows a warning unless it trusts the certificate of " + hostOf(name.URL) + "; the install commands pin its key"}
 }
 
 func (p *Portal) ownServer() server {

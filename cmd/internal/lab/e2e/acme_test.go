@@ -158,7 +158,7 @@ func TestCertificateForAnAddress(t *testing.T) {
 		t.Errorf("the metric is %v, and the certificate ends at %v", got, leaf.NotAfter)
 	}
 	after, _ := s.invite()
-	if notes := strings.Join(after.Notes, "\n"); strings.Contains(notes, "browsers warn") {
+	if notes := strings.Join(after.Notes, "\n"); strings.Contains(notes, "a browser shows") {
 		t.Errorf("notes: %s", notes)
 	}
 	for _, line := range []string{before.Shell, after.Shell} {

@@ -47,7 +47,7 @@ func newCopyStory(t *testing.T) *copyStory {
 	if err := os.Rename(s.alice.recoveryKey(), s.key); err != nil {
 		t.Fatal(err)
 	}
-	s.alice.says("no operator has shown a copy", "status")
+	s.alice.says("no operator has confirmed a copy", "status")
 	s.alice.must("backup", "confirm-key", s.key)
 	if output := s.alice.must("status"); strings.Contains(output, "recovery.key") || strings.Contains(output, "recovery key") {
 		t.Errorf("status still asks for the key:\n%s", output)
