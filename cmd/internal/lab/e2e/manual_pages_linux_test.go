@@ -95,7 +95,6 @@ var scenarios = map[string]scenario{
 				at:     "sudo rootctl network record add",
 				before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop",
 			},
-			{at: "sudo rootctl network service add home files", replace: []string{"@ams1", "@fra1"}},
 		}},
 		{"docs/network-files.md", []step{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
@@ -258,7 +257,7 @@ var scenarios = map[string]scenario{
 		}},
 		{"docs/disaster-recovery.md", []step{
 			{
-				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes"},
+				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes", "/mnt/backup/alice", "203.0.113.2:9995"},
 				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
 			},
 			{at: "sudo rootctl changes", not: needsOldMember},

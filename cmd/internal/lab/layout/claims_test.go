@@ -56,7 +56,7 @@ var claims = map[string][]claim{
 	},
 	"the provider of sign-in": {
 		{can, "sign in as anybody, with the highest role that a group has", "e2e.TestRolesAtThePages admission.TestRightsOfSeveralGroups"},
-		{cannot, "let in a device that was shut out", "admission.TestNoAccountLetsInADeviceThatIsShutOut"},
+		{cannot, "let in a device that was blocked", "admission.TestNoAccountLetsInADeviceThatIsShutOut"},
 	},
 	"whoever has the token of the front ends": {
 		{can, "change all networks, and let devices in", "e2e.TestFrontEnds e2e.TestFrontEndTokenIsOnlyForNetworks"},
@@ -156,7 +156,7 @@ var claims = map[string][]claim{
 	},
 	"let devices in: by hand, by an invitation, by a public network or by an entry of a sign-in rule": {
 		{
-			cascade, "lists them with the command that shuts them out, also if the network is private again or the entry is gone",
+			cascade, "lists them with the command that blocks them, also if the network is private again or the entry is gone",
 			"admission.TestCascadeOfAPublicNetwork admission.TestCascadeOfASignInRule e2e.TestRevokedCredentials",
 		},
 	},
