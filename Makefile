@@ -33,8 +33,21 @@ TEST   = GOGC=$(GOGC) $(GO) test -vet=off -count=1 -p $(shell echo $$(($(CORES) 
 # The tag leaves out long tests that need large libraries, and packages without tests are not compiled at all.
 QUICK  = -short -tags quick $$($(GO) list -e -f '{{if or .TestGoFiles .XTestGoFiles .Error}}{{.ImportPath}}{{end}}' $(PKGS))
 
-# Half of the time of the short tests in virtual time. make race and make nightly run them.
-SLOW_WORLDS := RescueFarAway|OutStaysOutInPartition|OutAfterLostRevocations|WrongClockWhileCutOff|ClientsStayOnTheirPort|CertificatesExpire|DevicesRoamBeforeAFailover
+# The short tests that take longest. make test skips them; make race, and so .ci/run, runs them.
+SLOW_TESTS := CertificatesExpire ClientsStayOnTheirPort DataOfLevel4 DefaultRouteOutlivesItsExitNodes DetourThroughAThirdMember \
+	DevicesFindTheirMembersInSeconds DevicesRoamBeforeAFailover HalfCutOffMemberWaitsOnce KilledDuringARepair LastSeenOutlastsRestarts \
+	LeaderThatNobodyReachesGivesWay MemberThatReturnsServesAgain OutAfterLostRevocations OutStaysOutInPartition \
+	PeersShowTheirPresentAddressAtAnyMember PortsArePredicted RaftMetricsAreServed ReadsAreCurrentOrMarked RemovedMemberIsDrainedFirst \
+	RescueFarAway TwoOfThreeAreDamaged UpstreamDeviceChangesItsPlanet VotersSurviveTheLossOfARegion WhyAtAnyMember \
+	WhyWithMembersInTrouble WrongClockWhileCutOff
+SLOW_TESTS += AFarClusterDoesNotFlap AloneWithoutQuorum DamageWhileRunning EntriesWhileALongLogIsCompacted HangingDiskOfALeader \
+	LargeStateCausesFewSnapshots LogIsLimitedByBytes PreferredLeader StopWithAHangingDisk WhoShallVote
+SLOW_TESTS += HandoffOfBothFamiliesOfAClient JoinKilled RootFollowsNoLink SaveKilled
+
+# It links two programs. make test-jobs runs it.
+SLOW_TESTS += ProgramOfAnOlderVersion
+
+space := $() $()
 
 .PHONY: help
 help: ## Print this list
@@ -51,11 +64,11 @@ run: build ## Run a demo: a root of three members and a swarm of clients, with a
 
 .PHONY: test
 test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
-	@$(TEST) -skip '^Test($(SLOW_WORLDS))$$' $(QUICK)
+	@$(TEST) -skip '^Test($(subst $(space),|,$(strip $(SLOW_TESTS))))$$' $(QUICK)
 
-# The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. They skip themselves in make test.
-JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore
-JOB_PACKAGES := ./cmd/internal/lab/e2e ./cmd/rootctl
+# The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. make test does not run them.
+JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore|ProgramOfAnOlderVersion
+JOB_PACKAGES := ./cmd/internal/lab/e2e ./cmd/rootctl ./cmd/internal/lab/compat
 
 .PHONY: test-jobs
 test-jobs: ## Run the long tests of the main jobs, with real processes: join, rolling upgrade, restore
@@ -67,8 +80,8 @@ nightly: ## Run all tests, and the checks that are too slow for .ci/run; .ci/nig
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
-test-all: ## Run all tests [PKGS=./...]
-	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel 4 -timeout 40m $(PKGS)
+test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m]
+	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel 4 -timeout $(or $(TIMEOUT),40m) $(PKGS)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones
@@ -144,7 +157,7 @@ rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerot
 	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
 .PHONY: gateways
-gateways: ## Deal faults to gateways, as root with real clients in ROOTD_ZEROTIER_ONE and ROOTD_ZEROTIER_OTHER [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
+gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
 	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),60) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) ROOTD_GATEWAY_OUTAGE=$(or $(OUTAGE),10m) \
 		ROOTD_GATEWAY_FAULTS=$(or $(FAULTS),200) ROOTD_GATEWAY_SEED=$(or $(SEED),1) \
 		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run 'TestGateway|TestExitNode' -v
