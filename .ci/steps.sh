@@ -6,6 +6,7 @@ export CI=${CI:-true}
 export CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -gcflags=all=-dwarf=false" # as in the Makefile, so all steps share compiled packages
 
 names=() results=() seconds=() failures=0
+last_words="" # finish prints them below the summary
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
 
@@ -85,6 +86,7 @@ finish() {
     [[ ${results[i]} == ok* ]] || printf '\n=== %s failed\n%s\n' "${names[i]}" \
       "$(grep -E -A 3 "$causes" "$logs/${names[i]}" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
   done
+  [[ -z $last_words ]] || printf '\n%s\n' "$last_words"
   printf '\n%s: %d steps, %d failing, %d s\n' "$1" "${#names[@]}" "$failures" "$SECONDS"
   exit $((failures > 0))
 }

@@ -25,7 +25,7 @@ jobs:
     name: ${{ matrix.part }}
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 200
     strategy:
       fail-fast: false
       matrix:
@@ -38,9 +38,15 @@ jobs:
       - uses: actions/setup-go@v6 # installs the toolchain of go.mod; v5 ignores that line
         with:
           go-version-file: go.mod
+      - name: Get ZeroTier's released client
+        if: matrix.part == 'e2e' || matrix.part == 'upgrade'
+        run: |
+          program=$(.ci/zerotier "$RUNNER_TEMP/zerotier")
+          echo "ROOTD_ZEROTIER_ONE=$program" >>"$GITHUB_ENV"
       # As root, it installs what is missing and makes network namespaces. Git refuses root a checkout of another user.
       - env:
           PART: ${{ matrix.part }}
         run: |
           sudo git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" VULNDB_REQUIRED=1 .ci/nightly "$PART"
+          sudo env "PATH=$PATH" "GOCACHE=$(go env GOCACHE)" "GOMODCACHE=$(go env GOMODCACHE)" VULNDB_REQUIRED=1 \
+            "ROOTD_ZEROTIER_ONE=${ROOTD_ZEROTIER_ONE:-}" GITHUB_ACTIONS=true .ci/nightly "$PART"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -84,17 +86,15 @@ func (d *drains) at() map[string]int {
 // until waits until the client counts meet the condition.
 func (d *drains) until(what string, met func(map[string]int) bool) map[string]int {
 	d.Helper()
-	for tick := time.NewTicker(200 * time.Millisecond); ; {
-		n := d.at()
-		if met(n) {
-			return n
+	var counts map[string]int
+	testenv.Waiter{Limit: 10 * time.Minute, Pause: 200 * time.Millisecond}.NoError(d, func() error {
+		counts = d.at()
+		if !met(counts) {
+			return fmt.Errorf("%s: %v", what, counts)
 		}
-		select {
-		case <-tick.C:
-		case <-d.Ctx.Done():
-			d.Fatalf("%s: %v", what, n)
-		}
-	}
+		return nil
+	})
+	return counts
 }
 
 // published waits until the planet lists all members, and returns the path of the planet file.

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -188,14 +190,12 @@ func (f *realFleet) swarm() {
 // until polls check until it returns "". Any other result describes what is still missing.
 func (f *realFleet) until(end time.Time, check func() string) {
 	f.Helper()
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for how := check(); how != ""; how = check() {
-		if time.Now().After(end) {
-			f.Fatalf("timed out: %s", how)
+	testenv.Waiter{Limit: time.Until(end), Pause: 100 * time.Millisecond}.NoError(f, func() error {
+		if missing := check(); missing != "" {
+			return errors.New(missing)
 		}
-		<-tick.C
-	}
+		return nil
+	})
 }
 
 // victim returns a member of Alice that is not the leader.

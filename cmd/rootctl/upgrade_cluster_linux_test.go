@@ -22,6 +22,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -80,7 +81,7 @@ func (c *ownUpgrades) add(name string, net byte) *procs.Member {
 func (c *ownUpgrades) found(members int) *ownUpgrades {
 	c.Helper()
 	first := c.add("m1", 0)
-	c.must(0, "runs programs that key ", "init", "--name", "m1", "--endpoint", first.UDP.String())
+	c.must(0, "accepts releases that are signed with key ", "init", "--name", "m1", "--endpoint", first.UDP.String())
 	return c.grow(members)
 }
 
@@ -93,7 +94,7 @@ func (c *ownUpgrades) grow(members int) *ownUpgrades {
 	for len(c.Members) < members {
 		first := c.Members[0]
 		m := c.add(fmt.Sprint(first.Args[1][:1], len(c.Members)+1), first.UDP.Addr().As4()[1])
-		if out, err := c.join(m, c.Token(0)); err != nil || !strings.Contains(out.String(), "runs programs that key ") {
+		if out, err := c.join(m, c.Token(0)); err != nil || !strings.Contains(out.String(), "accepts releases that are signed with key ") {
 			c.Fatalf("%v\n%s", err, out)
 		}
 		c.Start(m)
@@ -146,10 +147,12 @@ func (c *ownUpgrades) upgrade(more ...string) []string {
 // until waits for a state. Unlike eventually, it waits as long as the test may take.
 func (c *ownUpgrades) until(what string, reached func() error) {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Ctx, 5*time.Minute)
-	defer cancel()
 	var err error
-	if !wait.Until(ctx, 100*time.Millisecond, func() bool { err = reached(); return err == nil }) {
+	isReached := func() bool {
+		err = reached()
+		return err == nil
+	}
+	if !(testenv.Waiter{Limit: 5 * time.Minute, Pause: 100 * time.Millisecond}).Poll(isReached) {
 		history, _ := c.ctl("upgrade", "history").CombinedOutput()
 		c.Fatalf("%s: %v\n%s", what, err, history)
 	}

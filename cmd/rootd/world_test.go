@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -127,10 +128,8 @@ func (w *world) stall(h *host, d time.Duration) {
 // until polls in virtual time.
 func (w *world) until(what string, limit time.Duration, cond func() bool) {
 	w.Helper()
-	for end := time.Now().Add(limit); !cond(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			w.Fatalf("%.3fs: timed out after %v: %s", w.at().Seconds(), limit, what)
-		}
+	if !(testenv.Waiter{Limit: limit, Pause: 20 * time.Millisecond}).Poll(cond) {
+		w.Fatalf("%.3fs: timed out after %v: %s", w.at().Seconds(), limit, what)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // history has copies of the directory of an only member. It has a snapshot of peers 0 to 9, and peers 10 to 19 in its log.
@@ -52,7 +53,7 @@ func newHistory(t *testing.T) *history {
 // copyWhenIdle copies the files once the last write has ended, which is that of the commit index.
 func (n *node) copyWhenIdle(t *testing.T) string {
 	t.Helper()
-	until(t, "the commit index is stored", func() bool { s := n.Stats(); return s.NotedIndex == s.LastIndex })
+	testenv.Eventually(t, "the commit index is stored", func() bool { s := n.Stats(); return s.NotedIndex == s.LastIndex })
 	return copyDir(t, n.Dir())
 }
 
@@ -242,7 +243,7 @@ func TestDamageWhileRunning(t *testing.T) {
 	if err := leader.AddNonvoter(t.Context(), "b", "b"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the follower has the state", func() bool { return follower.fsm.Hash() == leader.fsm.Hash() })
+	testenv.Eventually(t, "the follower has the state", func() bool { return follower.fsm.Hash() == leader.fsm.Hash() })
 	if !strings.Contains(leader.log.String(), "the disk has damaged a file") {
 		t.Error("the damage is not logged")
 	}
@@ -266,7 +267,7 @@ func TestDamageBeforeItIsApplied(t *testing.T) {
 	})
 	ended := make(chan error, 1)
 	go func() { ended <- follower.Run(t.Context()) }()
-	until(t, "Raft runs", func() bool { return follower.Stats().State == "follower" })
+	testenv.Eventually(t, "Raft runs", func() bool { return follower.Stats().State == "follower" })
 	disk.index.Store(10)
 	if err := leader.AddNonvoter(t.Context(), "b", "b"); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // badDisk is a store whose writes can be made to fail or hang.
@@ -122,7 +123,7 @@ func TestHangingDiskOfALeader(t *testing.T) {
 		disks[id] = new(badDisk)
 		disks[id].put(o)
 	})
-	until(t, "committed", func() bool {
+	testenv.Eventually(t, "committed", func() bool {
 		_, err := leaderOf(t, nodes).Apply(t.Context(), encode(bootstrap()))
 		return err == nil || errors.Is(err, fsm.ErrBootstrapped)
 	})
@@ -138,11 +139,11 @@ func TestHangingDiskOfALeader(t *testing.T) {
 			others[id] = n
 		}
 	}
-	until(t, "another leader commits", func() bool {
+	testenv.Eventually(t, "another leader commits", func() bool {
 		_, err := leaderOf(t, others).Apply(t.Context(), encode(newPeer(2)))
 		return err == nil
 	})
-	until(t, "the old leader knows the new one", func() bool {
+	testenv.Eventually(t, "the old leader knows the new one", func() bool {
 		id, _ := old.Leader()
 		return id == leaderOf(t, others).id
 	})
@@ -150,8 +151,8 @@ func TestHangingDiskOfALeader(t *testing.T) {
 		t.Errorf("old leader: leads %v, runs %v", old.IsLeader(), old.Stats().Running)
 	}
 	thaw()
-	until(t, "equal states", func() bool { return old.knows(2) && old.fsm.Hash() == leaderOf(t, others).fsm.Hash() })
-	until(t, "no trouble", func() bool { return old.Trouble() == nil })
+	testenv.Eventually(t, "equal states", func() bool { return old.knows(2) && old.fsm.Hash() == leaderOf(t, others).fsm.Hash() })
+	testenv.Eventually(t, "no trouble", func() bool { return old.Trouble() == nil })
 }
 
 // A replica stops within seconds although a write hangs.
@@ -162,7 +163,7 @@ func TestStopWithAHangingDisk(t *testing.T) {
 	defer thaw()
 	waiting := make(chan error)
 	go func() { _, err := n.Apply(t.Context(), encode(newPeer(1))); waiting <- err }()
-	until(t, "a write hangs", func() bool { return n.Stats().PendingWrite > 0 })
+	testenv.Eventually(t, "a write hangs", func() bool { return n.Stats().PendingWrite > 0 })
 	began := time.Now()
 	if err := n.stop(); !errors.Is(err, replica.ErrDisk) {
 		t.Errorf("Run: %v", err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // Raft restarts six times while entries are in flight. Every entry must get an answer. TestMain detects leaked goroutines.
@@ -36,13 +37,13 @@ func TestRestartAnswersEveryEntry(t *testing.T) {
 		})
 	}
 	for i := range uint64(6) {
-		until(t, "a server is added or removed", func() bool {
+		testenv.Eventually(t, "a server is added or removed", func() bool {
 			if i%2 == 0 {
 				return n.AddNonvoter(t.Context(), "b", "b") == nil
 			}
 			return n.Remove(t.Context(), "b") == nil
 		})
-		until(t, "raft restarts", func() bool { return n.Stats().Restarts > i })
+		testenv.Eventually(t, "raft restarts", func() bool { return n.Stats().Restarts > i })
 	}
 	cancel()
 	writers.Wait()
@@ -155,7 +156,7 @@ func TestTransferToAVanishedVoter(t *testing.T) {
 		o.Transport = trs[id]
 	})
 	var lead *node
-	until(t, "committed", func() bool {
+	testenv.Eventually(t, "committed", func() bool {
 		lead = leaderOf(t, nodes)
 		_, err := lead.Apply(t.Context(), encode(bootstrap()))
 		return err == nil || errors.Is(err, fsm.ErrBootstrapped)
@@ -202,7 +203,7 @@ func TestGaugesOfAFormerLeader(t *testing.T) {
 		return last.Gauges["raft.peers"].Value
 	}
 	n := alone(t, t.TempDir(), nil)
-	until(t, "raft counts its peers", func() bool { return peers() == 1 })
+	testenv.Eventually(t, "raft counts its peers", func() bool { return peers() == 1 })
 	if err := n.stop(); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // A leader is replaced before its lease ends, as after a pause. It gets a heartbeat of its successor, and then an entry to append
@@ -26,13 +27,13 @@ func TestDeposedLeaderKeepsNoEntryOfItsOwn(t *testing.T) {
 			}
 			return isolate("a")(from, to, message)
 		})
-		until(t, "the heartbeat", func() bool { id, _ := old.Leader(); return id == successor.id })
+		testenv.Eventually(t, "the heartbeat", func() bool { id, _ := old.Leader(); return id == successor.id })
 		if _, err := old.Apply(t.Context(), encode(newPeer(3))); err == nil {
 			t.Error("the old leader committed an entry")
 		}
 		s.set(openLines)
 		successor.must(t, newPeer(4))
-		until(t, "the old leader has the last entry", func() bool { return old.knows(4) })
+		testenv.Eventually(t, "the old leader has the last entry", func() bool { return old.knows(4) })
 		if old.knows(3) || old.fsm.Hash() != successor.fsm.Hash() {
 			t.Error("the members have different states")
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 const firstStalePeer = 100
@@ -49,7 +50,7 @@ func TestSnapshotOverAConflictingLog(t *testing.T) {
 					return nil
 				})
 				successor.must(t, newPeer(5))
-				until(t, "the entry after the snapshot", func() bool { return old.knows(5) })
+				testenv.Eventually(t, "the entry after the snapshot", func() bool { return old.knows(5) })
 				if snapshots.Load() != 1 || old.fsm.Hash() != successor.fsm.Hash() {
 					t.Errorf("%d snapshots were sent, or the states differ", snapshots.Load())
 				}
@@ -75,7 +76,7 @@ func TestCrashBeforeStaleEntriesAreDeleted(t *testing.T) {
 		successor := diverge(t, s, 20)
 		deletion.set()
 		s.set(openLines)
-		until(t, "the deletion", deletion.sprung)
+		testenv.Eventually(t, "the deletion", deletion.sprung)
 		synctest.Wait()
 		restarted := open(t, copyDir(t, s.nodes["a"].Dir()), "a", nil)
 		if restarted.fsm.Hash() != successor.fsm.Hash() {

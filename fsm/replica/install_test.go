@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // A server that joins after log compaction gets the state as a snapshot. It still has the state after a restart without the leader.
@@ -29,12 +30,12 @@ func TestNewServerBeginsWithASnapshot(t *testing.T) {
 	if err := n.AddNonvoter(t.Context(), "b", "b"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
+	testenv.Eventually(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
 	if err := n.Promote(t.Context(), "b"); err != nil {
 		t.Fatal(err)
 	}
 	n.must(t, newPeer(201))
-	until(t, "equal states", func() bool {
+	testenv.Eventually(t, "equal states", func() bool {
 		return late.fsm.Hash() == n.fsm.Hash() && late.Stats().NotedIndex >= late.Stats().CommitIndex
 	})
 	if err := late.stop(); err != nil {
@@ -101,7 +102,7 @@ func TestNewServerAfterARestore(t *testing.T) {
 	if err := n.AddNonvoter(t.Context(), "b", "b"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
+	testenv.Eventually(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
 	if s := late.Stats(); s.SnapshotIndex == 0 || late.fsm.RestoredAt() != 0 || late.HoldsRestore() {
 		t.Errorf("the new server replayed the restore: %+v", s)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // The test binary runs itself as a child that proposes entries until it is killed; see TestMain.
@@ -162,7 +163,7 @@ func TestAloneWithoutQuorum(t *testing.T) {
 	}
 	lead := func(c fsm.Command) { // retries, because the leader may change on a busy machine
 		t.Helper()
-		until(t, "committed", func() bool {
+		testenv.Eventually(t, "committed", func() bool {
 			_, err := leaderOf(t, nodes).Apply(t.Context(), encode(c))
 			return err == nil || errors.Is(err, fsm.ErrBootstrapped)
 		})
@@ -173,8 +174,8 @@ func TestAloneWithoutQuorum(t *testing.T) {
 		lead(newPeer(i))
 	}
 	for _, n := range nodes { // an idle replica persists its commit index
-		until(t, "last peer known", func() bool { return n.knows(peers - 1) })
-		until(t, "commit noted", func() bool { s := n.Stats(); return s.NotedIndex >= s.CommitIndex })
+		testenv.Eventually(t, "last peer known", func() bool { return n.knows(peers - 1) })
+		testenv.Eventually(t, "commit noted", func() bool { s := n.Stats(); return s.NotedIndex >= s.CommitIndex })
 	}
 	hash := nodes["a"].fsm.Hash()
 	for _, n := range nodes {
@@ -199,7 +200,7 @@ func TestAloneWithoutQuorum(t *testing.T) {
 
 func leaderOf(t *testing.T, nodes map[string]*node) (leader *node) {
 	t.Helper()
-	until(t, "a leader", func() bool {
+	testenv.Eventually(t, "a leader", func() bool {
 		for _, n := range nodes {
 			if n.IsLeader() {
 				leader = n

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
@@ -84,7 +85,7 @@ func newLogLab(t *testing.T, o labOptions) *logLab {
 			n.run(t)
 		}
 	}
-	until(t, "a leader", func() bool {
+	testenv.Eventually(t, "a leader", func() bool {
 		i := slices.IndexFunc(lab.nodes, func(n *node) bool { return n.IsLeader() })
 		if i >= 0 {
 			lab.leader = lab.nodes[i]
@@ -227,6 +228,6 @@ func (lab *logLab) same(t *testing.T) {
 		t.Errorf("changes that did nothing: %+v", want.Counters)
 	}
 	for _, n := range lab.nodes {
-		until(t, "equal states", func() bool { return n.fsm.Hash() == lab.leader.fsm.Hash() })
+		testenv.Eventually(t, "equal states", func() bool { return n.fsm.Hash() == lab.leader.fsm.Hash() })
 	}
 }

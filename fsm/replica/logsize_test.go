@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // largeChange returns a command that creates or changes a thousand peers. Each batch has its own peers.
@@ -69,7 +70,7 @@ func TestLongLogIsCompactedAfterAStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		n = alone(t, dir, withSmallLimit)
-		until(t, "a short log", func() bool { return n.logBytes() < 2*smallLimit })
+		testenv.Eventually(t, "a short log", func() bool { return n.logBytes() < 2*smallLimit })
 	})
 }
 
@@ -81,7 +82,7 @@ func TestLargeStateCausesFewSnapshots(t *testing.T) {
 		for batch := range batches {
 			n.must(t, largeChange(batch))
 		}
-		until(t, "a snapshot", func() bool { return n.snapshotsTaken() == 1 })
+		testenv.Eventually(t, "a snapshot", func() bool { return n.snapshotsTaken() == 1 })
 		for range entries {
 			n.must(t, largeChange(0))
 			time.Sleep(time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // sizes is a transport that records the size of the largest message.
@@ -49,7 +50,7 @@ func TestMessagesAreBounded(t *testing.T) {
 	if err := n.AddNonvoter(t.Context(), "b", "b"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
+	testenv.Eventually(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
 	if most := first.bytes.Load(); most > 4<<20 || most < 3<<20 {
 		t.Errorf("a message of %d bytes", most)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // fullPipeline is Raft's pipeline for TCP when it is full: a sender waits until the pipeline is closed, because Raft reads no answer
@@ -73,7 +74,7 @@ func TestRefusalInAFullPipeline(t *testing.T) {
 		synctest.Wait()
 		leader.must(t, newPeer(1))
 		for id, n := range nodes {
-			until(t, id+" has the entry", func() bool { return n.knows(1) })
+			testenv.Eventually(t, id+" has the entry", func() bool { return n.knows(1) })
 		}
 		if next.Load() != nil {
 			t.Error("the full pipeline was not used")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // slowDisk is a store whose appends take time.
@@ -35,7 +36,7 @@ func withSlowDisks(t *testing.T, f func(t *testing.T, leader *node, nodes map[st
 			disks[id] = disk
 			o.WrapStore(func(s replica.Store) replica.Store { disk.Store = s; return disk })
 		})
-		until(t, "committed", func() bool {
+		testenv.Eventually(t, "committed", func() bool {
 			_, err := leaderOf(t, nodes).Apply(t.Context(), encode(bootstrap()))
 			return err == nil || errors.Is(err, fsm.ErrBootstrapped)
 		})
@@ -86,7 +87,7 @@ func TestLongAppendIsSentInParts(t *testing.T) {
 		}
 		writers.Wait()
 		for id, n := range nodes {
-			until(t, "member "+id+" has the leader's state", func() bool { return n.fsm.Hash() == leader.fsm.Hash() })
+			testenv.Eventually(t, "member "+id+" has the leader's state", func() bool { return n.fsm.Hash() == leader.fsm.Hash() })
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // The log ends with entries that the view does not count. A reader must not wait for them.
@@ -107,7 +108,7 @@ func TestOnlyVoterReadsWithAFullDisk(t *testing.T) {
 		n = open(t, dir, "a", disk.put)
 		disk.fail(syscall.ENOSPC)
 		n.run(t)
-		until(t, "the disk is reported", func() bool { return n.Trouble() != nil })
+		testenv.Eventually(t, "the disk is reported", func() bool { return n.Trouble() != nil })
 		if index, err := n.ReadIndex(t.Context()); index != written || err != nil {
 			t.Errorf("ReadIndex() = %d, %v; want %d", index, err, written)
 		}

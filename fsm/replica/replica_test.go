@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func TestRestartFromSnapshotAndLog(t *testing.T) {
@@ -177,7 +178,7 @@ func TestNotRunning(t *testing.T) {
 		t.Errorf("barrier: %v", err)
 	}
 	n.run(t) // without a configuration, it stays a follower and waits for a cluster
-	until(t, "raft runs", func() bool { return n.Stats().State == "follower" })
+	testenv.Eventually(t, "raft runs", func() bool { return n.Stats().State == "follower" })
 	if _, err := n.Apply(t.Context(), encode(newPeer(1))); !errors.Is(err, replica.ErrNotLeader) || !errors.Is(err, replica.ErrNotAppended) {
 		t.Errorf("apply: %v", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // This file has what tests need to force an order of messages and writes.
@@ -79,7 +80,7 @@ func (s *switchboard) set(f messageFilter) { s.filter.Store(&f) }
 // lead makes a member the leader, and waits until all have its entries.
 func (s *switchboard) lead(t *testing.T, id string) {
 	t.Helper()
-	until(t, id+" leads", func() bool {
+	testenv.Eventually(t, id+" leads", func() bool {
 		if leader := leaderOf(t, s.nodes); leader.id != id {
 			_, _ = leader.TransferLeadership(t.Context(), id)
 		}
@@ -87,7 +88,7 @@ func (s *switchboard) lead(t *testing.T, id string) {
 	})
 	synctest.Wait() // the leader has written its first entry
 	for _, n := range s.nodes {
-		until(t, "equal logs", func() bool { return n.Stats().CommitIndex == s.nodes[id].Stats().LastIndex })
+		testenv.Eventually(t, "equal logs", func() bool { return n.Stats().CommitIndex == s.nodes[id].Stats().LastIndex })
 	}
 }
 

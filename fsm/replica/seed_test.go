@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func epoch(n byte, id string) *fsm.NewEpoch {
@@ -52,7 +53,7 @@ func TestSeed(t *testing.T) {
 	if err := n.AddNonvoter(t.Context(), "10", "10"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
+	testenv.Eventually(t, "equal states", func() bool { return late.fsm.Hash() == n.fsm.Hash() })
 	if s := late.Stats(); s.SnapshotIndex == 0 || !late.knows(0) || !late.knows(100) {
 		t.Errorf("joined without the snapshot: %+v", s)
 	}

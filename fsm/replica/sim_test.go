@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // sim is a cluster in one process. In a synctest bubble it runs in virtual time. Members join as in production: first a log entry adds the
@@ -221,11 +222,7 @@ func (s *sim) voters() (ids []string) {
 
 func (s *sim) until(what string, limit time.Duration, cond func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(limit); !cond(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Fatalf("timed out: %s", what)
-		}
-	}
+	testenv.Waiter{Limit: limit, Pause: 20 * time.Millisecond}.Until(s.t, what, cond)
 }
 
 // link makes or breaks the connection between two members.

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/pki"
@@ -199,12 +200,5 @@ func (c *streams) leader(within time.Duration, nodes ...*streamNode) *streamNode
 // eventually polls until f returns nil.
 func (c *streams) eventually(within time.Duration, f func() error) {
 	c.t.Helper()
-	var err error
-	for end := time.Now().Add(within); time.Now().Before(end); {
-		if err = f(); err == nil {
-			return
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-	c.t.Fatal(err)
+	testenv.Waiter{Limit: within, Pause: 5 * time.Millisecond}.NoError(c.t, f)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // A single member without a network grows into a cluster over TCP. The configuration in its log has the old address, which the member
@@ -50,16 +51,16 @@ func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 	if err := m.AddNonvoter(t.Context(), "b", string(second.LocalAddr())); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the new server has caught up", func() bool { return o.knows(49) })
+	testenv.Eventually(t, "the new server has caught up", func() bool { return o.knows(49) })
 	if err := m.Promote(t.Context(), "b"); err != nil {
 		t.Fatal(err)
 	}
 	m.must(t, newPeer(50))
-	until(t, "equal states", func() bool { return o.fsm.Hash() == m.fsm.Hash() })
+	testenv.Eventually(t, "equal states", func() bool { return o.fsm.Hash() == m.fsm.Hash() })
 	if got, err := m.TransferLeadership(t.Context(), "b"); err != nil || got != "b" {
 		t.Fatalf("leader %q, %v", got, err)
 	}
-	until(t, "the new one leads", o.IsLeader)
+	testenv.Eventually(t, "the new one leads", o.IsLeader)
 	o.must(t, newPeer(51))
-	until(t, "the first server has the new leader's entry", func() bool { return m.knows(51) })
+	testenv.Eventually(t, "the first server has the new leader's entry", func() bool { return m.knows(51) })
 }

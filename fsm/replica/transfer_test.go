@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // failTwoTransfers holds a message from a to b, so that two transfers of the leadership to b fail.
@@ -20,7 +22,7 @@ func failTwoTransfers(t *testing.T, s *switchboard, stuck *trap) {
 		return nil
 	})
 	stuck.set()
-	until(t, "a message is stuck", stuck.sprung)
+	testenv.Eventually(t, "a message is stuck", stuck.sprung)
 	s.nodes["a"].must(t, newPeer(1))
 	for range 2 {
 		if to, err := s.nodes["a"].TransferLeadership(t.Context(), "b"); err == nil {

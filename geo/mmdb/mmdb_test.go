@@ -21,6 +21,7 @@ import (
 
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/geo/mmdb"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -232,22 +233,6 @@ func write(t *testing.T, path string, b []byte) {
 	}
 }
 
-// eventually waits until a condition is true.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(10 * time.Second)
-	defer deadline.Stop()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-deadline.C:
-			t.Fatalf("not in time: %s", what)
-		case <-tick.C:
-		}
-	}
-}
-
 func TestAFileIsFollowed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "city.mmdb")
 	changed := make(chan struct{}, 10)
@@ -258,12 +243,12 @@ func TestAFileIsFollowed(t *testing.T) {
 	addr := netip.MustParseAddr("192.0.2.7")
 	at := func() string { p, _ := f.Locate(addr); return p.Unit.String() }
 
-	eventually(t, "it is noticed that there is no file", f.Missing)
+	testenv.Eventually(t, "it is noticed that there is no file", f.Missing)
 	if f.DB() != nil || at() != "" {
 		t.Error("a database of nothing")
 	}
 	write(t, path, makeDB(t, 1, city{"192.0.2.0/24", 52.37, 4.89, 20, "Amsterdam"}))
-	eventually(t, "the first database", func() bool { return at() == "52.37,4.89" })
+	testenv.Eventually(t, "the first database", func() bool { return at() == "52.37,4.89" })
 	<-changed
 	for _, bad := range broken(t) {
 		b, err := os.ReadFile(bad)
@@ -271,20 +256,20 @@ func TestAFileIsFollowed(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(t, path, b)
-		eventually(t, bad+" is refused", func() bool { return f.Refused() != nil })
+		testenv.Eventually(t, bad+" is refused", func() bool { return f.Refused() != nil })
 		if at() != "52.37,4.89" {
 			t.Fatalf("%s: the old database is gone", bad)
 		}
 		write(t, path, makeDB(t, 1, city{"192.0.2.0/24", 52.37, 4.89, 20, "Amsterdam"}))
-		eventually(t, "the good one is back", func() bool { return f.Refused() == nil })
+		testenv.Eventually(t, "the good one is back", func() bool { return f.Refused() == nil })
 	}
 	write(t, path, makeDB(t, 2, city{"192.0.2.0/24", 35.68, 139.69, 20, "Tokyo"}))
-	eventually(t, "the next database", func() bool { return at() == "35.68,139.69" })
+	testenv.Eventually(t, "the next database", func() bool { return at() == "35.68,139.69" })
 	<-changed
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is noticed that the file is gone", f.Missing)
+	testenv.Eventually(t, "it is noticed that the file is gone", f.Missing)
 	if at() != "35.68,139.69" {
 		t.Error("the database went with the file")
 	}
@@ -304,10 +289,10 @@ func TestReloadReadsAgain(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- f.Run(ctx) }()
-	eventually(t, "the first database", func() bool { return f.DB() != nil })
+	testenv.Eventually(t, "the first database", func() bool { return f.DB() != nil })
 	write(t, path, makeDB(t, 2, city{"192.0.2.0/24", 35.68, 139.69, 20, "Tokyo"}))
 	f.Reload()
-	eventually(t, "the next database", func() bool { return f.DB().Built.Unix() == 2 })
+	testenv.Eventually(t, "the next database", func() bool { return f.DB().Built.Unix() == 2 })
 	cancel()
 	<-done
 }

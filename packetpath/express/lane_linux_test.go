@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/scripts/testenv"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // inNamespace runs f and a Lane in a new network namespace. It skips the test if that is not permitted.
@@ -84,13 +83,8 @@ func run(t *testing.T, command string) {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for !ok() {
-		if !wait.For(ctx, 10*time.Millisecond) {
-			t.Errorf("not within a minute: %s", what)
-			return
-		}
+	if !(testenv.Waiter{Limit: time.Minute, Pause: 10 * time.Millisecond}).Poll(ok) {
+		t.Errorf("not within a minute: %s", what)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -69,16 +70,6 @@ func run(t *testing.T, f *Forwarder) {
 	ended := make(chan error)
 	go func() { ended <- f.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-ended })
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); {
-		if time.Now().After(end) {
-			t.Fatal("never: " + what)
-		}
-		<-time.After(2 * time.Millisecond)
-	}
 }
 
 func listen(t *testing.T) *net.TCPListener {
@@ -307,22 +298,22 @@ func TestHealth(t *testing.T) {
 		l := open("127.0.0.2:0") // no other test uses this address, so a closed port stays free
 		f, set := forwarder(t, false, to(protocol, 0, addr))
 		run(t, f)
-		eventually(t, "the target is checked", func() bool { return f.Stats().Targets == 1 })
+		testenv.Eventually(t, "the target is checked", func() bool { return f.Stats().Targets == 1 })
 		_ = l.Close()
-		eventually(t, "the target is out", func() bool { return !f.Healthy(port(protocol)) })
+		testenv.Eventually(t, "the target is out", func() bool { return !f.Healthy(port(protocol)) })
 		if all := f.ListProblems(); len(all) != 1 || !strings.HasSuffix(all[0].Text, "service web, port 80: this member does not reach the target "+addr+": connection refused") || f.Stats().Out != 1 {
 			t.Errorf("%q", all)
 		}
 		l = open(addr)
-		eventually(t, "the target is back", func() bool { return f.Healthy(port(protocol)) && len(f.ListProblems()) == 0 })
+		testenv.Eventually(t, "the target is back", func() bool { return f.Healthy(port(protocol)) && len(f.ListProblems()) == 0 })
 		_ = l.Close()
 		set(to(network.TCP, 0, addr), to(network.UDP, 0, addr))
-		eventually(t, "both are out", func() bool { return !f.Healthy(port(network.TCP)) && !f.Healthy(port(network.UDP)) })
+		testenv.Eventually(t, "both are out", func() bool { return !f.Healthy(port(network.TCP)) && !f.Healthy(port(network.UDP)) })
 		if all := f.ListProblems(); len(all) != 1 || f.Stats().Out != 1 {
 			t.Errorf("TCP and UDP to one target: %q", all)
 		}
 		set(to(protocol, 2, addr))
-		eventually(t, "the target is another member's", func() bool { return f.Stats().Targets == 0 && !f.Healthy(port(protocol)) })
+		testenv.Eventually(t, "the target is another member's", func() bool { return f.Stats().Targets == 0 && !f.Healthy(port(protocol)) })
 	}
 }
 

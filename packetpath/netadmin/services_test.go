@@ -9,13 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -217,11 +217,7 @@ func TestTargetsThatAreDown(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- f.Run(ctx) }()
-	for until := time.Now().Add(30 * time.Second); len(f.Out()) < 3; time.Sleep(time.Millisecond) { // both UDP ports are refused
-		if time.Now().After(until) {
-			t.Fatalf("out: %v", f.Out())
-		}
-	}
+	testenv.Eventually(t, "three targets are out, among them both UDP ports", func() bool { return len(f.Out()) >= 3 })
 	if n, err = c.ShowNetwork(t.Context(), n.ID); err != nil || !slices.Equal(n.Services[0].Down, at[1:]) {
 		t.Errorf("%v: down are %v, not %s", err, n.Services[0].Down, at[1])
 	}

@@ -34,6 +34,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/services"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
@@ -239,18 +240,13 @@ func (l *lab) apply(c fsm.Command) {
 
 func (l *lab) until(what string, ok func() bool) {
 	l.Helper()
-	tick, late := time.NewTicker(time.Millisecond), time.After(patience)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-late:
-			for _, m := range l.members {
-				l.Logf("member %d: %+v", m.id, m.services.Stats())
-			}
-			l.Fatalf("not after %s: %s", patience, what)
-		}
+	if (testenv.Waiter{Limit: patience, Pause: time.Millisecond}).Poll(ok) {
+		return
 	}
+	for _, m := range l.members {
+		l.Logf("member %d: %+v", m.id, m.services.Stats())
+	}
+	l.Fatalf("not after %s: %s", patience, what)
 }
 
 var serviceIP = netip.MustParseAddr("10.1.0.1")

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -58,7 +59,7 @@ func succeed(t *testing.T, old *Relay, meanwhile func()) *Relay {
 func TestHandOverAtEveryByte(t *testing.T) {
 	r, addr := startAlone(t, usual)
 	c, want := dial(t, addr), []byte("a packet in many parts")
-	await(t, "the connection is not accepted", func() bool { return r.Counters().Connections == 1 })
+	testenv.Eventually(t, "the connection is not accepted", func() bool { return r.Counters().Connections == 1 })
 	all := appendPacket(bytes.Clone(greeting), rootEndpoint, want)
 	for _, b := range all[:len(all)-1] {
 		c.put([]byte{b})
@@ -122,5 +123,5 @@ func TestHandOverToASlowReader(t *testing.T) {
 			t.Fatalf("a packet has %d bytes", len(got))
 		}
 	}
-	await(t, "bytes count as queued", func() bool { return r.queued.Load() == 0 })
+	testenv.Eventually(t, "bytes count as queued", func() bool { return r.queued.Load() == 0 })
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -125,16 +126,6 @@ func read(t *testing.T, r *Relay) udp.Message {
 	return batch[0]
 }
 
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.Tick(time.Millisecond)
-	for end := time.Now().Add(patience); !ok(); <-tick {
-		if time.Now().After(end) {
-			t.Fatal(what)
-		}
-	}
-}
-
 func TestPacketsKeepTheirEndpoints(t *testing.T) {
 	r, addr := startAlone(t, usual)
 	c := dial(t, addr).greet()
@@ -206,7 +197,7 @@ func TestOtherRoots(t *testing.T) {
 	if got, from := c.next(); string(got) != "an answer of Bob" || from != at {
 		t.Errorf("got %q from %v", got, from)
 	}
-	await(t, "the packet is not counted", func() bool { return r.Counters().Forwarded == 1 })
+	testenv.Eventually(t, "the packet is not counted", func() bool { return r.Counters().Forwarded == 1 })
 }
 
 // TestSlowReader: packets for a client that does not read are dropped, and other clients are not affected.
@@ -228,9 +219,9 @@ func TestSlowReader(t *testing.T) {
 		t.Errorf("%d bytes wait", waiting)
 	}
 	go func() { _, _ = io.Copy(io.Discard, slow) }()
-	await(t, "the queue stays full", func() bool { return r.queued.Load() == 0 })
+	testenv.Eventually(t, "the queue stays full", func() bool { return r.queued.Load() == 0 })
 	_ = slow.Close()
-	await(t, "the connection stays", func() bool { return r.Counters().Connections == 0 })
+	testenv.Eventually(t, "the connection stays", func() bool { return r.Counters().Connections == 0 })
 	if n, _ := r.Write([]udp.Message{m}); n != 0 || r.Counters().Closed != 1 || r.Open(m.Addr) {
 		t.Errorf("a packet went to a closed connection: %+v", r.Counters())
 	}
@@ -240,16 +231,16 @@ func TestLimits(t *testing.T) {
 	r, addr := startAlone(t, Limits{Connections: 2, Queue: 1 << 20, PacketRate: 10, Idle: patience})
 	first := dial(t, addr).greet()
 	dial(t, addr).greet()
-	await(t, "two connections are not accepted", func() bool { return r.Counters().Connections == 2 })
+	testenv.Eventually(t, "two connections are not accepted", func() bool { return r.Counters().Connections == 2 })
 	dial(t, addr).ended()
 	if s := r.Counters(); s.Refused != 1 || s.Connections != 2 {
 		t.Errorf("after three connections: %+v", s)
 	}
 	_ = first.Close()
-	await(t, "the connection stays", func() bool { return r.Counters().Connections == 1 })
+	testenv.Eventually(t, "the connection stays", func() bool { return r.Counters().Connections == 1 })
 	c := dial(t, addr).greet()
 	c.put(bytes.Repeat(appendPacket(nil, rootEndpoint, make([]byte, minPacket)), 1000))
-	await(t, "packets are lost", func() bool { return r.Counters().Received == 1000 })
+	testenv.Eventually(t, "packets are lost", func() bool { return r.Counters().Received == 1000 })
 	if s := r.Counters(); s.Limited == 0 {
 		t.Errorf("1000 packets at once: %+v", s)
 	}
@@ -284,7 +275,7 @@ func TestAbort(t *testing.T) {
 	if _, err := io.Copy(io.Discard, s.in); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the client read %v, want a reset", err)
 	}
-	await(t, "the relay still has the connection", func() bool { return !r.Open(client) })
+	testenv.Eventually(t, "the relay still has the connection", func() bool { return !r.Open(client) })
 	r.Abort(client)
 }
 
@@ -294,6 +285,6 @@ func TestOthersAreRefused(t *testing.T) {
 		c := dial(t, addr)
 		c.put([]byte(first))
 		c.ended()
-		await(t, "it is not counted", func() bool { return r.Counters().Invalid == uint64(i+1) })
+		testenv.Eventually(t, "it is not counted", func() bool { return r.Counters().Invalid == uint64(i+1) })
 	}
 }

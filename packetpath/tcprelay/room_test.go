@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -65,7 +66,7 @@ func TestClientsAndBrowsersHaveTheirOwnRoom(t *testing.T) {
 				t.Errorf("limits that were reached: %+v", hits)
 			}
 			_ = first.Close()
-			await(t, "the connection stays", func() bool { return r.Counters().Connections == 2 })
+			testenv.Eventually(t, "the connection stays", func() bool { return r.Counters().Connections == 2 })
 			c.many.use(r, dial(t, addr))
 		})
 	}

@@ -7,25 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/link"
 	"github.com/rootd/rootd/transport/udp"
 )
-
-// eventually polls until a condition holds.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.NewTimer(10 * time.Second)
-	defer deadline.Stop()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("%s: not within 10 s", what)
-		}
-	}
-}
 
 // Two members on real sockets of both families, four workers each.
 func TestRealSockets(t *testing.T) {
@@ -42,7 +27,7 @@ func TestRealSockets(t *testing.T) {
 	a, b := m.start(1, addrs...), m.start(2, addrs...)
 	defer m.stop()
 	m.join()
-	eventually(t, "keys and round trips", func() bool {
+	testenv.Eventually(t, "keys and round trips", func() bool {
 		rtt, _ := a.RTT(2)
 		return a.ready(2) && b.ready(1) && rtt.Smoothed > 0
 	})

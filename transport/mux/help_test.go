@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -212,12 +213,5 @@ func pingPong(c net.Conn) error {
 // eventually polls until f returns nil.
 func eventually(t testing.TB, f func() error) {
 	t.Helper()
-	var err error
-	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); {
-		if err = f(); err == nil {
-			return
-		}
-		<-time.After(2 * time.Millisecond)
-	}
-	t.Fatal(err)
+	testenv.Waiter{Limit: 5 * time.Second, Pause: 2 * time.Millisecond}.NoError(t, f)
 }

@@ -223,7 +223,7 @@ func TestCompose(t *testing.T) {
 	desktop.accept(invitation)
 	laptop.reaches(desktop)
 	t.Logf("figure: to two devices (real clients: %v): %d commands, %d edited lines",
-		hasRealClient(), strings.Count(commands, "\n"), first.edited)
+		hasRealClient(t), strings.Count(commands, "\n"), first.edited)
 	first.says(`portal +served`, inContainer+"rootctl status")
 	first.says(`(?m)^\d{3}$`, "podman cp $(podman ps -q):/etc/ssl/certs/ca-certificates.crt - | grep -ac 'BEGIN CERTIFICATE'")
 	first.sh(strings.ReplaceAll(commandsOf(t, "## Keep the recovery key"), "sudo ", ""))
@@ -254,7 +254,7 @@ func TestCompose(t *testing.T) {
 	}
 	tablet := newDevice(t, binaries{dir}, "tablet", 13)
 	tablet.accept(first.sh(inContainer + "rootctl network invite home"))
-	if hasRealClient() {
+	if hasRealClient(t) {
 		laptop.sh("/etc/init.d/zerotier-one restart") // it may be at a member that is gone, and would need minutes to leave
 		laptop.await("OK", "zerotier-cli listnetworks")
 		laptop.reaches(tablet)
@@ -265,7 +265,7 @@ func upgradeUnderPings(t *testing.T, members []*composeHost, from, to *host) {
 	t.Helper()
 	members[0].says("new image", inContainer+"rootctl upgrade /usr/bin/rootd --yes")
 	var pings *procs.Process
-	if hasRealClient() {
+	if hasRealClient(t) {
 		pings = from.start("ping -n -i 0.1 " + to.virtualAddress())
 	}
 	for _, m := range members {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -85,7 +86,7 @@ func disk(t *testing.T) (path string, server *procs.Process) {
 		}
 	}
 	server = procs.StartTest(t, procs.Command{Path: os.Args[0], Args: []string{"-test.run=^TestHangingDisk$", "-test.v", "-test.timeout=0"}, Env: []string{diskEnv + "=" + dir}})
-	for mounted := false; !mounted; time.Sleep(10 * time.Millisecond) {
+	eventually(t, "the file system is mounted", func() bool {
 		select {
 		case <-server.Done():
 			t.Skipf("cannot mount a FUSE file system: %s", server.Output())
@@ -95,8 +96,8 @@ func disk(t *testing.T) (path string, server *procs.Process) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		mounted = strings.Contains(string(mounts), path)
-	}
+		return strings.Contains(string(mounts), path)
+	})
 	t.Cleanup(func() { _ = syscall.Unmount(path, syscall.MNT_DETACH) })
 	return path, server
 }
@@ -138,7 +139,7 @@ func (b binaries) hangingDisk(t *testing.T) {
 				lost++
 			}
 		}
-		time.Sleep(100 * time.Millisecond)
+		wait.For(t.Context(), 100*time.Millisecond)
 	}
 	t.Logf("in %v: %d HELLOs, the slowest answered after %v; %d packets relayed, %d of them lost", time.Since(began).Round(time.Second), hellos, worst, sent, lost)
 	if worst > 10*time.Second || lost > sent/1000 { // an answer that waited for a write would take 15 s

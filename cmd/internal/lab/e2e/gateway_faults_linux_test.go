@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // faultDealer makes random things go wrong in an office whose gateways are exit nodes, too. Each fault is repaired before the next one.
@@ -23,7 +24,7 @@ type faultDealer struct {
 }
 
 // last lets a fault last for a random time, which is often enough for a switch.
-func (d *faultDealer) last() { time.Sleep(time.Duration(d.rnd.IntN(4500)) * time.Millisecond) }
+func (d *faultDealer) last() { wait.For(d.Context(), time.Duration(d.rnd.IntN(4500))*time.Millisecond) }
 
 // someGateways returns one gateway, or now and then both.
 func (d *faultDealer) someGateways() map[string]*container {
@@ -296,7 +297,7 @@ func TestGatewayWithoutCluster(t *testing.T) {
 		for _, m := range o.members {
 			o.stopMember(m, "KILL")
 		}
-		time.Sleep(lasts)
+		wait.For(t.Context(), lasts)
 		t.Logf("figure: %s without a member, %d pings", lasts, end())
 	})
 }
@@ -321,7 +322,7 @@ func TestGatewayThatDoesNotForward(t *testing.T) {
 		o.awaitState("pi1", admin.GatewayBack)
 
 		o.printer.must(dropAll, "input")
-		time.Sleep(20 * time.Second) // more than twice the time of a verdict
+		wait.For(t.Context(), 20*time.Second) // more than twice the time of a verdict
 		o.printer.must(repair)
 		o.reachPrinter()
 		o.awaitGateway(o.pi2)

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -45,9 +45,9 @@ const (
 
 func inOffice(t *testing.T, f func(*office)) {
 	t.Helper()
-	zerotier := os.Getenv("ROOTD_ZEROTIER_ONE")
-	if zerotier == "" || os.Geteuid() != 0 {
-		t.Skip("needs root, and a real client in ROOTD_ZEROTIER_ONE")
+	clients := testenv.ZeroTier(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
 	}
 	dir := os.Getenv(insideEnv)
 	if dir == "" {
@@ -57,7 +57,7 @@ func inOffice(t *testing.T, f func(*office)) {
 	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
 		run(t, "ip "+command)
 	}
-	o := &office{T: t, programs: binaries{dir}, clients: [2]string{zerotier, cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), zerotier)}}
+	o := &office{T: t, programs: binaries{dir}, clients: [2]string{clients.One, clients.Other}}
 	o.startCluster()
 	o.router = o.addRouter(7)
 	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)

@@ -20,6 +20,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
@@ -564,14 +565,13 @@ func (s *labClient) record() (rec table.Record) {
 // until waits until f returns true, and returns how long that took. It fails the test after the limit.
 func (r *roots) until(what string, limit time.Duration, f func() bool) time.Duration {
 	r.Helper()
-	for began := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-		switch d := time.Since(began); {
-		case f():
-			return d
-		case d > limit:
-			r.Fatalf("%s: timed out after %s", what, limit)
-		}
-	}
+	began := time.Now()
+	var took time.Duration // without the time of the last call
+	testenv.Waiter{Limit: limit, Pause: 20 * time.Millisecond}.Until(r, what, func() bool {
+		took = time.Since(began)
+		return f()
+	})
+	return took
 }
 
 // joinAttached starts a client and waits until it is attached. It returns the client and its member.

@@ -130,19 +130,13 @@ func (h *host) says(pattern, script string) {
 // await repeats a script until it succeeds and its output matches.
 func (h *host) await(pattern, script string) {
 	h.t.Helper()
-	tick := time.NewTicker(500 * time.Millisecond)
-	defer tick.Stop()
-	for ctx := deadline(h.t); ; {
+	testenv.Waiter{Limit: waitLimit, Pause: 500 * time.Millisecond}.NoError(h.t, func() error {
 		output, err := h.try(script)
-		if err == nil && regexp.MustCompile(pattern).MatchString(output) {
-			return
+		if err != nil || !regexp.MustCompile(pattern).MatchString(output) {
+			return errors.Join(err, fmt.Errorf("%s: %s does not print %q:\n%s", h.name, script, pattern, output))
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			h.t.Fatalf("%s: %s never prints %q: %v\n%s", h.name, script, pattern, err, output)
-		}
-	}
+		return nil
+	})
 }
 
 func (h *host) start(program string) *procs.Process {
@@ -157,7 +151,10 @@ func (h *host) write(name, text string) {
 	}
 }
 
-func hasRealClient() bool { return os.Getenv("ROOTD_ZEROTIER_ONE") != "" }
+func hasRealClient(t *testing.T) bool {
+	t.Helper()
+	return testenv.OptionalZeroTier(t) != ""
+}
 
 // newDevice returns a machine that reaches the servers, but no other device: the members relay all that it sends. With a real client, it
 // begins with the planet of a root that does not exist.
@@ -165,7 +162,7 @@ func newDevice(t *testing.T, bin binaries, name string, n int) *host {
 	t.Helper()
 	h := newHost(t, name, n)
 	run(t, "ip link set "+name+" type bridge_slave isolated on")
-	if !hasRealClient() {
+	if !hasRealClient(t) {
 		return h
 	}
 	const service = `#!/bin/sh
@@ -174,7 +171,7 @@ func newDevice(t *testing.T, bin binaries, name string, n int) *host {
 	if err := os.WriteFile("/etc/init.d/zerotier-one", []byte(service), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	h.env = []string{"PATH=" + h.dir + ":" + os.Getenv("PATH")}
+	h.env = []string{"PATH=" + h.dir + ":" + os.Getenv("PATH"), "ROOTD_ZEROTIER_ONE=" + testenv.ZeroTier(t).One}
 	h.sh(bin.rootctl() + ` init --data-dir absent --endpoint 203.0.113.250:9993; mkdir /var/lib/zerotier-one
 		cp absent/planet /var/lib/zerotier-one; ln -s "$ROOTD_ZEROTIER_ONE" zerotier-cli; /etc/init.d/zerotier-one restart`)
 	h.await("200 info", "zerotier-cli info")
@@ -188,7 +185,7 @@ func (h *host) accept(invitation string) {
 	switch {
 	case line == nil:
 		h.t.Fatalf("the invitation has no line:\n%s", invitation)
-	case hasRealClient():
+	case hasRealClient(h.t):
 		h.sh(line[0])
 	default:
 		h.says("END_OF_INVITATION", line[1])
@@ -209,7 +206,7 @@ func (h *host) virtualAddress() string {
 // reaches waits until a real client gets an answer from another one.
 func (h *host) reaches(other *host) {
 	h.t.Helper()
-	if hasRealClient() {
+	if hasRealClient(h.t) {
 		h.await(" 1 received", "ping -c 1 -W 1 "+other.virtualAddress())
 	}
 }

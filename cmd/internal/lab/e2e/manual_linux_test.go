@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // This file runs the commands of the manual on real machines, as a reader would, and compares their output with the page.
@@ -23,7 +25,7 @@ import (
 // A scenario is a sequence of pages that one reader follows on the same machines.
 type scenario struct {
 	machines []string // servers; the first one is 203.0.113.1, and so on
-	clients  []string // machines with the ZeroTier client; used only if ROOTD_ZEROTIER_ONE names its binary
+	clients  []string // machines with the ZeroTier client; used only if there is a real one
 	chapters []chapter
 }
 
@@ -178,13 +180,11 @@ var readOnlyCommand = regexp.MustCompile(`rootctl (\w+ )*(list|show|status)\b`)
 func (r *reader) retryCommand(command string, s step, shown string) (got string, err error) {
 	r.Helper()
 	compare := shown != "" && readOnlyCommand.MatchString(command)
-	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+	testenv.Waiter{Limit: 2 * time.Minute, Pause: 100 * time.Millisecond}.Poll(func() bool { // the caller reports a failure
 		got, err = r.runCommand(command, s.answers)
 		arrived := s.until == "" || err == nil && regexp.MustCompile(s.until).MatchString(got)
-		if arrived && (!compare || looksLike(r.inWordsOfPage(got), shown)) {
-			break
-		}
-	}
+		return arrived && (!compare || looksLike(r.inWordsOfPage(got), shown))
+	})
 	return got, err
 }
 
@@ -327,7 +327,7 @@ func TestManual(t *testing.T) {
 			t.Parallel()
 			r := &reader{T: t, machines: map[string]server{}, on: story.machines[0]}
 			names := story.machines
-			if os.Getenv("ROOTD_ZEROTIER_ONE") != "" {
+			if len(story.clients) > 0 && testenv.OptionalZeroTier(t) != "" {
 				names = append(names, story.clients...)
 			}
 			for i, name := range names {
@@ -400,7 +400,7 @@ func (s server) serveSSH(t *testing.T) {
 // installClient installs the real client as its packages do.
 func (s server) installClient(t *testing.T) {
 	t.Helper()
-	program, err := os.ReadFile(os.Getenv("ROOTD_ZEROTIER_ONE"))
+	program, err := os.ReadFile(testenv.ZeroTier(t).One)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -39,8 +39,8 @@ type moonHome struct {
 // newMoonLab has members at some places. The clients take the two versions in turn.
 func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome) *moonLab {
 	t.Helper()
-	one := os.Getenv("ROOTD_ZEROTIER_ONE")
-	programs := []string{one, cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), one)}
+	zerotier := testenv.ZeroTier(t)
+	programs := []string{zerotier.One, zerotier.Other}
 	l := &moonLab{whyLab: &whyLab{T: t, bin: bin, first: bin, dir: t.TempDir()}}
 	l.internet = &internet.Internet{Pass: func(*internet.Packet) bool { return true }}
 	site := func(name string, x float64) *internet.Site {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -108,13 +109,12 @@ func (c *container) controller(path, body string) map[string]any {
 	return answer
 }
 
-// withRealClients runs f in a namespace, with a member at 10.92.0.254. ROOTD_ZEROTIER_ONE names a zerotier-one that has the controller, and
-// ROOTD_ZEROTIER_OTHER may name another version.
+// withRealClients runs f in a namespace, with a member at 10.92.0.254.
 func withRealClients(t *testing.T, f func(b binaries, m *procs.Member, zerotier, other string)) {
 	t.Helper()
-	zerotier, other := os.Getenv("ROOTD_ZEROTIER_ONE"), os.Getenv("ROOTD_ZEROTIER_OTHER")
-	if zerotier == "" || os.Geteuid() != 0 {
-		t.Skip("needs root, and a real client in ROOTD_ZEROTIER_ONE")
+	clients := testenv.ZeroTier(t)
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
 	}
 	dir := os.Getenv(insideEnv)
 	if dir == "" {
@@ -127,10 +127,7 @@ func withRealClients(t *testing.T, f func(b binaries, m *procs.Member, zerotier,
 	b := binaries{dir}
 	m := procs.MemberTest(t, b.rootd())
 	startAt(t, m, "-listen", "10.92.0.254:9993", "-endpoints", "10.92.0.254:9993", "-tcp-listen", "10.92.0.254:443")
-	if other == "" {
-		other = zerotier
-	}
-	f(b, m, zerotier, other)
+	f(b, m, clients.One, clients.Other)
 }
 
 const usualHome = "/var/lib/zerotier-one"
@@ -172,8 +169,9 @@ func foreignPlanet(t *testing.T, b binaries, m *procs.Member, root *container) s
 
 // TestMoveRealClients moves five devices from a zerotier-one that is their root and controller, as Central is. A sixth is refused there.
 func TestMoveRealClients(t *testing.T) {
+	controller := testenv.ZeroTierController(t)
 	withRealClients(t, func(b binaries, m *procs.Member, zerotier, other string) {
-		central := newContainer(t, 1, zerotier, usualHome)
+		central := newContainer(t, 1, controller, usualHome)
 		planet := foreignPlanet(t, b, m, central)
 		central.start(planet)
 		old := vl2.MakeNetworkID(central.address, 1)

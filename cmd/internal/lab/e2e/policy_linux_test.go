@@ -25,6 +25,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -58,9 +59,7 @@ const rightsHoldWithin = 3 * time.Second
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.
 func TestPolicyOnRealClients(t *testing.T) {
-	if !hasRealClient() {
-		t.Skip("needs ROOTD_ZEROTIER_ONE")
-	}
+	testenv.ZeroTier(t)
 	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
 	if !inside {
 		return
@@ -178,7 +177,8 @@ func (l *policyLab) startClients(planetFile string) {
 	l.must(err)
 	identities, err := os.ReadFile("../demo/identities.txt")
 	l.must(err)
-	programs := []string{os.Getenv("ROOTD_ZEROTIER_ONE"), cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), os.Getenv("ROOTD_ZEROTIER_ONE"))}
+	zerotier := testenv.ZeroTier(l)
+	programs := []string{zerotier.One, zerotier.Other}
 	for i, c := range l.clients {
 		secret := strings.Fields(string(identities))[i]
 		c.address, err = vl1.ParseAddress(secret[:10])

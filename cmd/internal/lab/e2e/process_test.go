@@ -19,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -43,9 +44,12 @@ func (b binaries) ctl(t *testing.T, m *procs.Member, args ...string) string {
 	return p.Output()
 }
 
+// waitLimit is how long a test waits for a state of real processes.
+const waitLimit = 3 * time.Minute
+
 func deadline(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -307,15 +311,7 @@ func status(t *testing.T, m *procs.Member) *admin.Status {
 // eventually polls until met returns true.
 func eventually(t *testing.T, what string, met func() bool) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for ctx := deadline(t); !met(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-	}
+	testenv.Waiter{Limit: waitLimit, Pause: 20 * time.Millisecond}.Until(t, what, met)
 }
 
 // waitKnown waits until the peer is in the log. The peer list shows the log's state; the member itself may have seen the peer a moment

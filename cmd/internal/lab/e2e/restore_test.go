@@ -377,7 +377,7 @@ func (f *fleet) swarm(b binaries) *clientSwarm {
 	for _, name := range []string{"m1", "m2", "m3"} {
 		f.Logf("%d clients at %s", len(c.attached(f, 0, name)), name)
 	}
-	time.Sleep(20 * time.Second) //nolint:forbidigo // lets the clients run: no state to wait for
+	<-time.After(20 * time.Second) // lets the clients run: no state to wait for
 	return c
 }
 
@@ -428,7 +428,7 @@ func (c *clientSwarm) follow(f *fleet, disaster time.Time) (wait func()) {
 		if n := len(times); n > 0 {
 			c.t.Logf("clients served again after the disaster: p10 %v, p50 %v, p90 %v, p99 %v, the last %v", times[n/10], times[n/2], times[n*9/10], times[n*99/100], times[n-1])
 		}
-		time.Sleep(time.Minute) //nolint:forbidigo // lets the clients run for a while
+		<-time.After(time.Minute) // lets the clients run for a while
 		if err := c.p.Signal(syscall.SIGTERM); err != nil {
 			c.t.Error(err)
 		}

@@ -173,7 +173,7 @@ func controlGroup(t *testing.T) *os.File {
 // removeGroups removes a control group whose processes have been killed, with the groups inside.
 func removeGroups(t *testing.T, path string) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+	removed := testenv.Waiter{Limit: 10 * time.Second, Pause: 10 * time.Millisecond}.Poll(func() bool {
 		var groups []string
 		_ = filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error {
 			if err == nil && d.IsDir() {
@@ -184,11 +184,11 @@ func removeGroups(t *testing.T, path string) {
 		for _, g := range slices.Backward(groups) { // the inner ones first
 			_ = os.Remove(g)
 		}
-		if len(groups) == 0 {
-			return
-		}
+		return len(groups) == 0
+	})
+	if !removed {
+		t.Errorf("%s is still in use", path)
 	}
-	t.Errorf("%s is still in use", path)
 }
 
 // command returns a command that runs as root on the machine.

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // alertLog is a webhook that counts the events about each watched device.
@@ -75,8 +77,8 @@ func TestWatchedClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	one := os.Getenv("ROOTD_ZEROTIER_ONE")
-	other := cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), one)
+	zerotier := testenv.ZeroTier(t)
+	one, other := zerotier.One, zerotier.Other
 	l := newWhyLab(t, bin, bin, one, other, one, other, one, other)
 	l.createNetwork()
 	alerts := l.serveAlerts()

@@ -78,7 +78,7 @@ func TestBesideNginx(t *testing.T) {
 		h.says(link, "rootctl network invite home >invitation; cat invitation")
 		d.accept(h.sh("cat invitation"))
 		h.says(`portal +served`, "rootctl status")
-		t.Logf("figure: %s: the site and an invitation work (real client: %v)", when, hasRealClient())
+		t.Logf("figure: %s: the site and an invitation work (real client: %v)", when, hasRealClient(t))
 	}
 	reboots := func(h *webHost, first string) {
 		t.Helper()

@@ -21,6 +21,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -132,15 +133,7 @@ func (l *whyLab) runMember(i int) {
 // await is [eventually] for conditions that start programs.
 func (l *whyLab) await(what string, met func() bool) {
 	l.Helper()
-	tick := time.NewTicker(300 * time.Millisecond)
-	defer tick.Stop()
-	for ctx := deadline(l.T); !met(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			l.Fatalf("timed out waiting for: %s", what)
-		}
-	}
+	testenv.Waiter{Limit: waitLimit, Pause: 300 * time.Millisecond}.Until(l, what, met)
 }
 
 // ctlAt returns the standard output also if the command fails.
@@ -342,9 +335,7 @@ func (l *whyLab) broken(c connection, cause, text string) {
 
 func buildForWhy(t *testing.T) (bin binaries, inside bool) {
 	t.Helper()
-	if !hasRealClient() {
-		t.Skip("needs a real client in ROOTD_ZEROTIER_ONE; ROOTD_ZEROTIER_OTHER may name another version")
-	}
+	testenv.ZeroTier(t)
 	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
 	return binaries{dir}, inside
 }

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -22,8 +22,8 @@ func TestWhy(t *testing.T) {
 	if !inside {
 		return
 	}
-	one := os.Getenv("ROOTD_ZEROTIER_ONE")
-	other := cmp.Or(os.Getenv("ROOTD_ZEROTIER_OTHER"), one)
+	zerotier := testenv.ZeroTier(t)
+	one, other := zerotier.One, zerotier.Other
 	l := newWhyLab(t, bin, bin, one, other, one, other)
 	l.createNetwork()
 	l.admit(0)
@@ -56,7 +56,7 @@ func TestWhyBesideRelease(t *testing.T) {
 	if !inside {
 		return
 	}
-	program := os.Getenv("ROOTD_ZEROTIER_ONE")
+	program := testenv.ZeroTier(t).One
 	l := newWhyLab(t, bin, binaries{release}, program, program, program)
 	l.createNetwork()
 	for i, c := range l.clients {

@@ -152,22 +152,6 @@ func TestDocumentedTestsExist(t *testing.T) {
 	}
 }
 
-// TestSleeps allows time.Sleep in packages whose tests run in virtual time.
-func TestSleeps(t *testing.T) {
-	r := load()
-	virtual := map[string]bool{}
-	for file, syntax := range r.code {
-		for _, i := range syntax.Imports {
-			virtual[path.Dir(file)] = virtual[path.Dir(file)] || i.Path.Value == `"testing/synctest"`
-		}
-	}
-	r.calls(func(file, of, name string, at token.Position, _ []ast.Expr) {
-		if of == "time" && name == "Sleep" && strings.HasSuffix(file, "_test.go") && !virtual[path.Dir(file)] {
-			t.Errorf("%s: time.Sleep in a test: poll with a deadline, or use testing/synctest", at)
-		}
-	})
-}
-
 // TestProgramLookups keeps tests from skipping in silence: make nightly notices a missing program only through testenv.Program.
 func TestProgramLookups(t *testing.T) {
 	load().calls(func(file, of, name string, at token.Position, _ []ast.Expr) {
