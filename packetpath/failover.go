@@ -528,6 +528,9 @@ func (c *Failover) resetArrived(o strandedPeer) {
 	if s == nil {
 		return
 	}
+	if o.of.Dead != restored {
+		s.marks.set(markAlsoAt(o.of.Dead), true) // the client may refuse the pins
+	}
 	c.knockIfHere(s)
 	if s.settled() {
 		o.due = c.w.now + pulseOverdue

@@ -78,8 +78,7 @@ func (c *Failover) knockAsStandby(peer lost, o *offer) {
 // resetIfAlsoAt resets a client of this member that may also have a path to a failed one. The client may be using that path, and no
 // failover would move it, because the log has it here.
 func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
-	if s.marks.has(markAlsoAt(failed)) {
-		s.marks.set(markAlsoAt(failed), false)
+	if s.marks.has(markAlsoAt(failed)) && s.called.since(c.w.now) >= callTakes {
 		c.knockIfHere(s)
 	}
 }

@@ -3,6 +3,7 @@ package packetpath
 import (
 	"context"
 	"encoding/binary"
+	"math"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -225,9 +226,12 @@ func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 	if o := l.origin.Load(); o != nil {
 		var space [32]byte
 		b := vl1.AppendEndpoint(s.id.Address.Append(space[:0]), o.addr)
-		w.notify(member, kindMain, binary.BigEndian.AppendUint32(b, uint32(min(s.greeted.since(w.now), helloEvery))))
+		w.notify(member, kindMain, binary.BigEndian.AppendUint32(b, uint32(min(s.greeted.since(w.now), math.MaxUint32))))
 	}
 	w.sendPartners(member, s)
+	if s.marks.has(markOwedReset) {
+		w.passOwedReset(s)
+	}
 	return true
 }
 
@@ -571,6 +575,9 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 			return false
 		}
 		here = true
+		if w.keepsForRelay(s, v6) && !drains(state, id) {
+			continue
+		}
 		var measured Measurement // without it, the log's rows and positions decide
 		if guess := c.measureIfDue(state, s, &rec, v6); !guess {
 			measured = w.root.measurementOf(state, s, v6)
@@ -704,7 +711,7 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 	l.arrived.Store(false)
 	l.origin.Store(&m.origin)
 	l.to.Store(uint32(m.target))
-	m.s.marks.set(markSentTwice, false)
+	m.s.marks.set(markSentTwice|marksAlsoAt, false)
 	w.revoke(m.s.id.Address)
 	w.inc(HandoffsSent)
 	if protocol := m.s.protocol(); protocol != 0 && protocol <= introduces {
@@ -725,7 +732,6 @@ func redirectPath(to netip.AddrPort) vl1.DirectPath {
 func (w *worker) sendRedirect(on origin, s *session, paths ...vl1.DirectPath) {
 	w.seal(on, s, w.redirectPacket(s, paths...))
 	s.called.set(w.now)
-	s.marks.set(marksAlsoAt, false) // the client drops its other paths
 }
 
 func (w *worker) redirectPacket(s *session, paths ...vl1.DirectPath) vl1.Packet {

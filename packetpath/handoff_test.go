@@ -53,12 +53,12 @@ func started(c *client) *probedClient {
 	return live
 }
 
-func (c *client) pulse() { c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), c.self.Address)) }
+func (c *client) sendPulse() { c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), c.self.Address)) }
 
 // liveWithPulse handles packets for a while, and sends the request of a client every five seconds.
 func (c *probedClient) liveWithPulse(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		c.pulse()
+		c.sendPulse()
 		c.live(4 * time.Second)
 	}
 }
@@ -86,7 +86,7 @@ func (c *probedClient) awaitRedirect() {
 func TestRedirectGoesToTheSocketInUse(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
 		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-		c.pulse()
+		c.sendPulse()
 		c.live(time.Second)
 		c.hello(nil)
 		started(c.from("192.0.2.7:40001"))
@@ -196,5 +196,45 @@ func TestClientWithAPathToAFailedMemberIsReset(t *testing.T) {
 		if reported, _ := other.reports(); len(reported) > 0 {
 			t.Error("a client that never used the failed member is reset")
 		}
+	})
+}
+
+// The target has made its own sweep before the client arrived.
+func TestHandoffPassesOnTheResetOfASweep(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		c.at = l.nodes[1]
+		started(c.client)
+		resets := l.nodes[1].root.Stats().Counters[packetpath.PathResets]
+		// A member that hears no other one steps back, and makes a sweep when that ends.
+		l.silent.Store(2)
+		c.liveWithPulse(time.Second)
+		l.silent.Store(0)
+		c.liveWithPulse(time.Second)
+		if l.nodes[1].root.Stats().Counters[packetpath.PathResets] == resets {
+			t.Error("the target has not reset the client")
+		}
+	})
+}
+
+// Only its member knows the direct path of a client that comes through the TCP relay of another root.
+func TestClientAtTheRelayOfAnotherRootStays(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
+			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].v4, l.nodes[1].v4}},
+			{Identity: identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
+		}}
+		planet.Sign(l.signs)
+		l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		direct := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		relayed := started(direct.from("198.51.100.1:39001"))
+		l.wanted.Store(2)
+		relayed.liveWithPulse(2 * time.Minute)
+		if len(relayed.redirects) > 0 {
+			t.Fatalf("redirected to %v", relayed.redirects)
+		}
+		started(direct.from("192.0.2.7:40002")).awaitRedirect()
 	})
 }

@@ -28,10 +28,11 @@ type partners struct {
 	slots    [maxPartners]atomic.Uint64 // address and pendingPartner; 0: free
 	added    atomic.Uint32              // number of additions; the next one replaces the oldest
 	roamedMs atomic.Int64
-	earlyMs  atomic.Int64              // of the last HELLO that came early, until the partners are reset for it (restart.go)
 	resets   Bucket                    // of this peer, because its partners roam
 	retests  Bucket                    // the same, because they restart or lose a family
 	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
+
+	unexpectedMs atomic.Int64 // of the last unexpected HELLO, until the partners are reset for it (restart.go)
 
 	beforeRelay atomic.Pointer[path] // its last direct path before it came through the TCP relay of another root, or nil
 

@@ -5,20 +5,24 @@ package packetpath
 //
 // The client does not say that it has restarted. But it sends a HELLO at once, and otherwise only every 225 s, or after a redirect or a
 // knock. Each HELLO leaves from all its ports, and a NAT gives an idle one a new number, so a new port alone is no proof either. A restart
-// is an early HELLO without such a cause, from a new port. The time of the regular HELLO goes to the target of a handoff.
+// is a HELLO from a new port that is neither due nor has such a cause. The time of the regular HELLO goes to the target of a handoff. A
+// member that does not know it resets the partners once without need.
 //
 // If the HELLO goes to another member, the one that has the partners sees the pulse stop, and the log name the other.
 const (
-	helloEvery  = 220_000 // ms between two regular HELLOs, at least; 224 s at the client, less delays on the way
-	sameHello   = 1_000   // ms within which one HELLO arrives from all sockets
-	movedWithin = 1_000   // ms after a pulse was overdue, in which the log shows where the client has gone
-	// callTakes is the time after a redirect or a knock within which the client has acted on it, in ms. It allows for the precision of a stamp.
+	// The client sends its regular HELLO with its first pulse after 224 s. These ms allow for delays, and for lowBandwidthMode.
+	helloDueFrom, helloDueUntil = 220_000, 227_000 + slowPulse
+
+	sameHello   = 1_000 // ms within which one HELLO arrives from all sockets
+	movedWithin = 1_000 // ms after a pulse was overdue, in which the log shows where the client has gone
+	// callTakes is the time after a redirect or a knock within which the client has acted on it, in ms. It allows for a stamp's precision.
 	callTakes = 2_000
 )
 
-// isEarlyHello reports whether a HELLO without a known cause comes too soon after the last such one, whose time is a stamp.
-func isEarlyHello(sinceLastMs int64) bool {
-	return sinceLastMs >= sameHello+stampPrecision && sinceLastMs < helloEvery
+// isUnexpectedHello reports whether a HELLO is neither a copy of the last one nor the regular one. The time of the last one is a stamp.
+func isUnexpectedHello(sinceLastMs int64) bool {
+	isDue := sinceLastMs >= helloDueFrom && sinceLastMs <= helloDueUntil
+	return sinceLastMs >= sameHello+stampPrecision && !isDue
 }
 
 // noteHello handles a direct HELLO, before it is answered.
@@ -26,17 +30,17 @@ func (w *worker) noteHello(s *session, at *path) {
 	if s.called.since(w.now) < callTakes {
 		return
 	}
-	isEarly := isEarlyHello(s.greeted.since(w.now))
+	isUnexpected := isUnexpectedHello(s.greeted.since(w.now))
 	s.greeted.set(w.now)
 	p := s.partners.Load()
 	hasJustArrived := s.bestFor(at.addr.Addr()).Load() == nil
 	if p == nil || hasJustArrived || !s.settled() || !w.testsPaths() {
 		return
 	}
-	if isEarly {
-		p.earlyMs.Store(w.now)
+	if isUnexpected {
+		p.unexpectedMs.Store(w.now)
 	}
-	if !at.confirmed.Load() && w.now-p.earlyMs.Swap(0) < sameHello {
+	if !at.confirmed.Load() && w.now-p.unexpectedMs.Swap(0) < sameHello {
 		w.retestPartners(s)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// An early HELLO from a new port shows that a client has restarted. The members of another root send one every few seconds.
+// An unexpected HELLO from a new port shows that a client has restarted. The members of another root send one every few seconds.
 func TestEarlyHelloResetsPartners(t *testing.T) {
 	for _, fromRoot := range []bool{false, true} {
 		inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {

@@ -139,7 +139,7 @@ const (
 	markSentTwice                   // the redirect of its last handoff was repeated
 	markWaits                       // the handoff manager polls it
 
-	// marksAlsoAt are the members from which this one has taken it without a redirect. It may still have a path to them.
+	// marksAlsoAt are the members from which this one has taken it without a handoff. It may still have a path to them.
 	marksAlsoAt mark = 0xffff << 16
 )
 

@@ -104,6 +104,7 @@ func (w *worker) finishSweep(b *roamBook, s *session) {
 // sweepSession resets a client if this member serves it, and reports whether it did.
 func (w *worker) sweepSession(b *roamBook, s *session) bool {
 	at := s.workingPath(w.now)
+	w.passOwedReset(s)
 	if at != nil && s.leaves(at, w.now) {
 		return false // the reset stays owed, because the handoff may fail
 	}
@@ -117,6 +118,17 @@ func (w *worker) sweepSession(b *roamBook, s *session) bool {
 	w.knockIfAnswered(b, s, at)
 	w.reclaim(s, at)
 	return true
+}
+
+// passOwedReset asks the member that a client has just been handed to for its reset. That member's own sweep may have come too early.
+func (w *worker) passOwedReset(s *session) {
+	for _, v6 := range [2]bool{false, true} {
+		l := &s.leaving[index(v6)]
+		if to := table.MemberID(l.to.Load()); to != 0 && l.arrived.Load() {
+			s.marks.set(markOwedReset, false)
+			w.notifyAbout(to, kindRetest, peerFamily{s.id.Address, v6})
+		}
+	}
 }
 
 // isClient reports whether a peer is a device that may use this root.

@@ -105,6 +105,13 @@ func (w *worker) askPastRelay(s *session, silent *path) {
 	}
 }
 
+// keepsForRelay reports whether a client must stay at this member while it comes through the relay of another root. No other member knows
+// its direct path, so none could reach it if that root failed after UDP has come back.
+func (w *worker) keepsForRelay(s *session, v6 bool) bool {
+	p, at := s.partners.Load(), s.family(v6).Load()
+	return p != nil && p.beforeRelay.Load() != nil && at != nil && w.isAtOtherRoot(at)
+}
+
 // isAtOtherRoot reports whether a path leads to an IP address of another root of the planet.
 func (w *worker) isAtOtherRoot(at *path) bool {
 	planet := w.root.view.State().Planet
