@@ -45,9 +45,13 @@ func (w *worker) handlePulse(s *session, at *path, root vl1.Address) (handled bo
 		return hasPlanet && len(world.Roots) > 1
 	}
 	w.notePulse(s, at, since)
-	hasIdentity := hasPlanet || s.settled() && root == w.root.self.Address
+	if !at.confirmed.Load() || s.probe.Load() {
+		return false
+	}
+	// The version and the planet of a client are unknown for minutes after a restart. But it has encrypted this packet for this root.
+	hasIdentity := hasPlanet || root == w.root.self.Address
 	isOnTime := since > pulseEvery-samePulse && since <= pulseOverdue
-	if !hasIdentity || !isOnTime || !at.confirmed.Load() {
+	if !hasIdentity || !isOnTime {
 		at.acked.Store(uint32(w.now))
 		return false
 	}

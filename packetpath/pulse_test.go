@@ -42,23 +42,21 @@ func TestAnswersToPulses(t *testing.T) {
 	)
 	for _, tc := range []struct {
 		name   string
-		minor  byte
 		planet uint64
 		roots  int
 		want   string
 	}{
-		{"one root", 14, current, 1, "I - - n - - n - - n"},
-		{"two roots", 14, current, 2, "I - - n - - n"},
-		{"a pulse is lost", 14, current, 1, "I - ? I - - n"},
-		{"an old planet with one root", 14, newer, 1, "I - - n - - n"},
-		{"an old planet, which may lack the other root", 14, newer, 2, "II I I nI"},
-		{"a client without a pulse", 8, current, 1, "I I I I"},
+		{"one root", current, 1, "I - - n - - n - - n"},
+		{"two roots", current, 2, "I - - n - - n"},
+		{"a pulse is lost", current, 1, "I - ? I - - n"},
+		{"an old planet with one root", newer, 1, "I - - n - - n"},
+		{"an old planet, which may lack the other root", newer, 2, "II I I nI"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, nil, func(l *lab) {
 				c := l.client(1, "192.0.2.7:40000")
 				roots := l.publishRoots(tc.planet, tc.roots)
-				c.hello(func(h *vl1.Hello) { h.Minor = tc.minor })
+				c.hello(nil)
 				c.answersTo() // answers the challenge
 				var got []string
 				for want := range strings.FieldsSeq(tc.want) {
