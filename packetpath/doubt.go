@@ -55,7 +55,10 @@ func (c *checks) skip(ticks int) { c.next = (c.next + ticks) % checkSlots }
 func (w *worker) runChecks(c *checks, b *roamBook) {
 	slot := &c.slots[c.next]
 	c.next = (c.next + 1) % checkSlots
-	for _, e := range *slot {
+	for i, e := range *slot {
+		if i%batchSize == 0 {
+			w.prefetchChecks((*slot)[i:min(i+batchSize, len(*slot))])
+		}
 		switch {
 		case e.doubted != nil:
 			w.checkPath(c, b, e)

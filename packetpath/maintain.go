@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	maintainTick   = 100 * time.Millisecond
-	shardsPerTick  = 5                                     // each session is visited every 256/5 ticks, about 5 s
-	visitEvery     = sessionShards*100/shardsPerTick + 100 // ms
-	sessionExpiry  = 3_600_000
-	gatherCleaning = 10_000
-	disownedEvery  = 60_000
+	maintainTick    = 100 * time.Millisecond
+	shardsPerTick   = 5                                     // each session is visited every 256/5 ticks, about 5 s
+	visitEvery      = sessionShards*100/shardsPerTick + 100 // ms
+	sessionExpiry   = 3_600_000
+	contactCleaning = 10_000
+	disownedEvery   = 60_000
 	// restingSessions is so small that the limits of one tick are enough for the visits of a second.
 	restingSessions = 128
 )
@@ -31,6 +31,7 @@ type maintenance struct {
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
 	cleanedMs, announcedMs int64
+	groupsSecond           int64 // in which multicast groups were last expired
 	offeredMs              int64 // of the last round trips for the log
 	overdueMs              int64 // when a member was last overdue
 
@@ -121,9 +122,12 @@ func (m *maintenance) runTick() {
 	m.visitShards(shardsPerTick + m.owedShards)
 	m.owedShards = 0
 	m.offerRoundTrips()
-	if m.now-m.cleanedMs > gatherCleaning {
+	if second := m.now / 1000; second != m.groupsSecond { // one shard a second, so that no tick is late
+		m.groupsSecond = second
+		m.root.groups.expireShard(int(second%groupShards), m.now)
+	}
+	if m.now-m.cleanedMs > contactCleaning {
 		m.cleanedMs = m.now
-		m.root.groups.Expire(m.now)
 		m.forgetContacts()
 	}
 	if m.now-m.announcedMs > announceEvery {

@@ -367,17 +367,23 @@ func below(state *uint64, n uint64) uint64 {
 	return hi
 }
 
-// Expire removes all subscriptions older than [LikeLifetime] and returns their number. It takes about 0.1 µs per group; every ten seconds or
-// so is often enough.
+// Expire removes all subscriptions older than [LikeLifetime] and returns their number. It only frees their room, because
+// no answer has an expired one.
 func (t *GroupTable) Expire(now int64) int {
 	removed := 0
-	for i := range t.shards {
-		s := &t.shards[i]
-		s.mu.Lock()
-		for g, gr := range s.groups {
-			removed += t.expire(s, g, gr, now)
-		}
-		s.mu.Unlock()
+	for shard := range t.shards {
+		removed += t.expireShard(shard, now)
+	}
+	return removed
+}
+
+// expireShard is Expire for one shard. It reads each group, and a device has two of its own.
+func (t *GroupTable) expireShard(shard int, now int64) (removed int) {
+	s := &t.shards[shard]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for g, gr := range s.groups {
+		removed += t.expire(s, g, gr, now)
 	}
 	return removed
 }

@@ -443,7 +443,6 @@ func better(a, b *path) *path {
 const (
 	sessionShards   = 256 // a power of two; an insertion rebuilds one shard at most
 	sessionMinSlots = 16
-	visitAhead      = 8 // slots whose sessions are loaded together, while the sessions before them are visited
 )
 
 // sessionTable finds the session of a peer by its address.
@@ -592,16 +591,16 @@ func (t *sessionTable) remove(s *session) bool {
 func (t *sessionTable) each(shard int, f func(*session)) {
 	slots := *t.shards[shard].slots.Load()
 	var lines prefetch.Lines
-	for i := range slots {
-		if i%visitAhead == 0 {
-			for ahead := i + visitAhead; ahead < min(i+2*visitAhead, len(slots)); ahead++ {
-				if s := slots[ahead].session.Load(); s != nil {
-					prefetchVisit(s, &lines)
-				}
+	var space [batchSize]*session
+	for len(slots) > 0 {
+		batch := space[:0]
+		for ; len(slots) > 0 && len(batch) < batchSize; slots = slots[1:] {
+			if s := slots[0].session.Load(); s != nil {
+				batch = append(batch, s)
 			}
-			lines.Fetch()
 		}
-		if s := slots[i].session.Load(); s != nil {
+		prefetchVisits(batch, &lines)
+		for _, s := range batch {
 			f(s)
 		}
 	}

@@ -7,11 +7,9 @@ import (
 	mathrand "math/rand/v2"
 	"net"
 	"runtime"
-	"unsafe"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/packetpath/internal/nat"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -135,15 +133,20 @@ func (w *worker) read(conn udp.Conn, port int) error {
 			w.end()
 			continue
 		}
-		w.prefetch(batch[:n])
-		for i := range batch[:n] {
-			m := &batch[i]
-			w.inc(Received)
-			w.add(ReceivedBytes, m.N)
-			from.addr, from.local = m.Addr, m.Local
-			w.datagram(m.Buf[:m.N], from)
-		}
+		w.handleBatch(batch[:n], from)
 		w.end()
+	}
+}
+
+// handleBatch handles the datagrams that have arrived on the socket of from.
+func (w *worker) handleBatch(batch []udp.Message, from origin) {
+	w.prefetch(batch)
+	for i := range batch {
+		m := &batch[i]
+		w.inc(Received)
+		w.add(ReceivedBytes, m.N)
+		from.addr, from.local = m.Addr, m.Local
+		w.datagram(m.Buf[:m.N], from)
 	}
 }
 
@@ -580,99 +583,5 @@ func (w *worker) ok(s *session, at *path, p vl1.Packet, from origin) {
 	}
 	if news && at.confirmed.Load() {
 		w.steerLater(s, at, true)
-	}
-}
-
-// ahead is what a worker looks up for a whole batch.
-type ahead struct {
-	whose    [batchSize]vl1.Address // peers whose sessions the batch needs
-	local    [batchSize]bool        // the packet is for this root
-	sessions [batchSize]*session
-	peers    [batchSize]vl1.Address // peers whose records the batch needs
-	lines    prefetch.Lines
-}
-
-// prefetch loads the memory that the packets of a batch need, for all packets at once. With many peers, almost no session is in the cache,
-// and each packet would wait for its own. This is only a hint: a packet loads what is missing here.
-func (w *worker) prefetch(batch []udp.Message) {
-	r, a := w.root, &w.ahead
-	lines := &a.lines
-	n, peers := 0, 0
-	state := r.view.State()
-	shared := r.link != nil && len(state.Members) > 1
-	for i := range batch {
-		b := batch[i].Buf[:batch[i].N]
-		if len(b) < vl1.HeaderLen {
-			continue
-		}
-		peer := vl1.AddressFrom(b[8:])
-		a.local[n] = peer == r.self.Address
-		logged := shared // the packet needs the record of the peer
-		if a.local[n] {
-			peer = vl1.Packet(b).Source()
-			logged = logged && vl1.Packet(b).Verb() == vl1.VerbHello
-		} else {
-			w.prefetchRelay(b, &batch[i], lines)
-		}
-		if logged {
-			a.peers[peers] = peer
-			peers++
-		}
-		a.whose[n] = peer
-		lines.Add(unsafe.Pointer(r.sessions.home(peer)))
-		n++
-	}
-	lines.Fetch()
-	if peers > 0 {
-		state.Table().Prefetch(a.peers[:peers])
-	}
-	for i, peer := range a.whose[:n] {
-		s := r.sessions.get(peer)
-		a.sessions[i] = s
-		if s == nil {
-			continue
-		}
-		lines.Add(unsafe.Pointer(s))
-		lines.Add(unsafe.Pointer(&s.first))
-		lines.Add(unsafe.Pointer(&s.first.heard))
-		if a.local[i] {
-			lines.Add(unsafe.Pointer(&s.id.Key))
-			lines.Add(unsafe.Pointer(&s.key))
-			lines.Add(unsafe.Pointer(&s.probe))
-			lines.Add(unsafe.Pointer(&s.hellos))
-			lines.Add(unsafe.Pointer(&s.leaving))
-			lines.Add(unsafe.Pointer(&s.considered))
-		}
-	}
-	lines.Fetch()
-	for _, s := range a.sessions[:n] {
-		if s == nil {
-			continue
-		}
-		if p := s.best.Load(); p != nil && p != &s.first {
-			lines.Add(unsafe.Pointer(p))
-			lines.Add(unsafe.Pointer(&p.heard))
-		}
-	}
-	lines.Fetch()
-}
-
-// prefetchVisit loads what the maintenance loop needs of a session.
-func prefetchVisit(s *session, lines *prefetch.Lines) {
-	lines.Add(unsafe.Pointer(s))
-	lines.Add(unsafe.Pointer(&s.first))
-	lines.Add(unsafe.Pointer(&s.first.heard))
-	lines.Add(unsafe.Pointer(&s.first.confirmed))
-	lines.Add(unsafe.Pointer(&s.checked))
-	lines.Add(unsafe.Pointer(&s.paths))
-}
-
-// prefetchRelay loads the limits that apply to the relay of a packet.
-func (w *worker) prefetchRelay(b []byte, m *udp.Message, lines *prefetch.Lines) {
-	r := w.root
-	lines.Add(unsafe.Pointer(r.sources.bucket(m.Addr)))
-	if p := vl1.Packet(b); r.limits.IntroductionInterval != 0 && !vl1.IsFragment(b) && p.Hops() == 0 {
-		set, _ := r.pairs.set(p.Source(), p.Dest())
-		lines.Add(unsafe.Pointer(set))
 	}
 }

@@ -1,0 +1,128 @@
+package packetpath
+
+import (
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// idleFleet is a member with devices that only send their pulse, in a time of its own. Each has two paths, as real clients do.
+type idleFleet struct {
+	*bench
+	maintenance *maintenance
+	pulses      []udp.Message // in another order than the sessions are in memory
+	buffers     [batchSize][64]byte
+}
+
+func newIdleFleet(tb testing.TB, devices int) *idleFleet {
+	tb.Helper()
+	const planet = 1000
+	f, rnd := &idleFleet{bench: newBench(tb)}, rand.New(rand.NewPCG(1, 2))
+	r := f.w.root
+	r.member, r.keepWarm, r.sessions = 1, 25*time.Second, newSessionTable(devices)
+	f.advance(0)
+	f.w.begin()
+	var changes fsm.Changes
+	for i := range devices {
+		s := &session{id: vl1.Identity{Address: vl1.Address(i+1) * 0x9e3779b9 % 0xff00000000}}
+		s.version.Store(packVersion(12, 1, 14, 0))
+		s.planet.Store(planet)
+		ip := netip.AddrFrom4([4]byte{45, byte(i >> 16), byte(i >> 8), byte(i)})
+		second := origin{addr: netip.AddrPortFrom(ip, 40000)}
+		f.attach(s, origin{addr: netip.AddrPortFrom(ip, 9993)})
+		at, _ := s.heardFrom(second, 2, f.w.now)
+		at.echoID.Store(7)
+		s.confirm(second, 7, f.w.now)
+		changes = append(changes, fsm.Change{Address: s.id.Address, HasKey: true, Member: r.member, Epoch: 1, V4: second.addr})
+		pulse := vl1.AppendWhois(vl1.NewPacket(nil, rnd.Uint64(), r.self.Address, s.id.Address, vl1.VerbWhois), r.self.Address)
+		vl1.Armor(pulse, &s.key, vl1.SuiteSalsa)
+		f.pulses = append(f.pulses, udp.Message{Buf: pulse, N: len(pulse), Addr: second.addr})
+	}
+	rnd.Shuffle(devices, func(i, j int) { f.pulses[i], f.pulses[j] = f.pulses[j], f.pulses[i] })
+	for i := range f.pulses {
+		f.pulses[i].Buf = slices.Clone(f.pulses[i].Buf) // so that the benchmark itself reads in order
+	}
+
+	signs, err := vl1.GenerateSigningKey()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	endpoints := []netip.AddrPort{r.sockets.listeners[0].addr}
+	world := &vl1.World{
+		Type: vl1.WorldPlanet, ID: 1, Timestamp: planet, UpdateKey: signs.Public(),
+		Roots: []vl1.Root{{Identity: r.self.Identity, Endpoints: endpoints}},
+	}
+	world.Sign(signs)
+	commands := []fsm.Command{
+		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: r.self.Identity, Created: 1},
+		&fsm.MemberUp{ID: r.member, Name: "m", Endpoints: endpoints, Version: "test"},
+		&fsm.PublishPlanet{World: world.AppendBinary(nil)},
+	}
+	for some := range slices.Chunk(changes, 1000) {
+		commands = append(commands, some)
+	}
+	r.view = viewOf(tb, commands...)
+	f.maintenance = &maintenance{worker: r.newWorker(0), book: newRTTBook(), lookout: lookout{silentTicks: map[table.MemberID]int{}}}
+	return f
+}
+
+// advance moves the clock of the root.
+func (f *idleFleet) advance(d time.Duration) {
+	f.w.root.startedMS += d.Milliseconds()
+	f.w.root.started = time.Now()
+}
+
+// round lets five seconds pass, in which each device sends its pulse.
+func (f *idleFleet) round() {
+	const ticks = pulseEvery / 100
+	for tick := range ticks {
+		for some := range slices.Chunk(f.pulses[len(f.pulses)*tick/ticks:len(f.pulses)*(tick+1)/ticks], batchSize) {
+			for i, m := range some {
+				m.Buf = append(f.buffers[i][:0], m.Buf...)
+				f.batch[i] = m
+			}
+			f.advance(0)
+			f.w.begin()
+			f.w.handleBatch(f.batch[:len(some)], origin{})
+			f.w.end()
+		}
+		f.advance(maintainTick)
+		f.maintenance.runTick()
+		f.maintenance.end()
+	}
+}
+
+// TestIdleDevicesCostFewSends: all that a device with a regular pulse gets is one packet for three pulses.
+func TestIdleDevicesCostFewSends(t *testing.T) {
+	const devices, rounds = 200, 30
+	f := newIdleFleet(t, devices)
+	f.round()
+	before := f.w.root.Stats().Counters
+	for range rounds {
+		f.round()
+	}
+	after := f.w.root.Stats().Counters
+	measured := after[RTTEchoes] - before[RTTEchoes]
+	if sent, want := after[Sent]-before[Sent]-measured, uint64(devices*rounds/3); sent != want {
+		t.Errorf("%d packets for %d pulses, want %d", sent, devices*rounds, want)
+	}
+}
+
+// BenchmarkIdleDevices measures what the pulse and the maintenance of a device cost without the kernel, where its memory is in no cache.
+func BenchmarkIdleDevices(b *testing.B) {
+	const devices = 1_000_000
+	f := newIdleFleet(b, devices)
+	f.round()
+	f.round()
+	for b.Loop() {
+		f.round()
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/devices, "ns/pulse")
+}
