@@ -25,6 +25,20 @@ type recipient struct {
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
+
+	space configSpace // for its configuration, which is valid until the next use of the space
+}
+
+// configSpace is memory for one configuration after the other. Each device asks every minute, and with a million sessions a run of the
+// garbage collector takes seconds. All slices are empty. What does not fit into one is allocated, so the zero value works, too.
+type configSpace struct {
+	membership, ownerships, config, chunk []byte
+}
+
+func newConfigSpace() configSpace {
+	const size = 16 << 10
+	buffer := func() []byte { return make([]byte, 0, size) }
+	return configSpace{buffer(), buffer(), buffer(), buffer()}
 }
 
 // configuration returns the network configuration of a device. Its tags, capabilities and certificates of ownership are issued at the
@@ -41,7 +55,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		TraceTarget: n.TraceTarget, TraceLevel: uint64(n.TraceLevel), MulticastLimit: uint64(n.EffectiveMulticastLimit()),
 		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses,
 		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network, d),
-		Membership: vl2.AppendMembership(nil, &membership, signer),
+		Membership: vl2.AppendMembership(to.space.membership, &membership, signer), Ownerships: to.space.ownerships,
 	}
 	if to.routes != nil && to.routes != noGateways {
 		c.Routes = to.routes.routes
@@ -67,7 +81,7 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		addresses = addresses[len(ips):]
 		c.Ownerships = vl2.AppendOwnership(c.Ownerships, &issue, id, ips, signer)
 	}
-	return vl2.AppendConfig(nil, &c)
+	return vl2.AppendConfig(to.space.config, &c)
 }
 
 // specialists returns the bridges of a network, then its relays. A node with both roles has one entry.

@@ -195,7 +195,7 @@ func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	c.root.Store(root)
 	var wg sync.WaitGroup
 	for range max(1, runtime.NumCPU()/2) {
-		w := &worker{Controller: c, out: root.NewMessenger()}
+		w := &worker{Controller: c, out: root.NewMessenger(), space: newConfigSpace()}
 		wg.Go(func() { w.run(ctx) })
 	}
 	wg.Go(func() { c.follow(ctx, root) })
@@ -262,7 +262,9 @@ func (w *worker) answer(
 		return earlier
 	})
 	update := to.routes.updateID(rand.Uint32() | 1)
-	vl2.AnswerChunks(n.ID, update, w.configure(n, to, seen, q.Time, signer), signer, func(chunk []byte) { w.out.Answer(q, chunk) })
+	to.space = w.space
+	config := w.configure(n, to, seen, q.Time, signer)
+	vl2.AnswerChunks(w.space.chunk, n.ID, update, config, signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
 	w.noteHopUser(key, &plan, to.routes)
 	w.announceHops(ctx, key, &plan)

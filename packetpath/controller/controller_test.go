@@ -135,7 +135,7 @@ func BenchmarkRefresh(b *testing.B) {
 	e.Network = &plain
 	record := *to.record
 	record.Tags, record.Capabilities = nil, nil
-	to.record = &record
+	to.record, to.space = &record, newConfigSpace()
 	for _, name := range []string{"again", "new"} {
 		b.Run(name, func(b *testing.B) {
 			c, seen := lone(b, new(time.Duration)), &device{}
@@ -144,7 +144,7 @@ func BenchmarkRefresh(b *testing.B) {
 				if name == "new" {
 					held = 0
 				}
-				vl2.AnswerChunks(id, 1, c.configure(&e, to, seen, held, self), self, func([]byte) {})
+				vl2.AnswerChunks(to.space.chunk, id, 1, c.configure(&e, to, seen, held, self), self, func([]byte) {})
 			}
 		})
 	}

@@ -10,7 +10,8 @@ import (
 // worker answers and pushes. It belongs to one goroutine.
 type worker struct {
 	*Controller
-	out *packetpath.Messenger
+	out   *packetpath.Messenger
+	space configSpace
 }
 
 // messageQueue passes packets other than configurations to the workers, which own the sockets' buffers.

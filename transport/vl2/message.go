@@ -56,7 +56,6 @@ func DecodeRequest(b []byte) (r Request, err error) {
 
 const (
 	maxChunk      = 9740 // bytes of data in the largest chunk that clients accept
-	chunkHeader   = 10   // bytes of a chunk before its data
 	ChunkOverhead = 126  // bytes of a chunk in addition to its data
 )
 
@@ -99,12 +98,14 @@ func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, 
 // AnswerChunks is [Chunks] for the answer to a request. A configuration that fits into one chunk goes without a signature: the chunk ends
 // after its data. Clients accept that form only in a packet of the controller itself, whose MAC proves the sender. A push cannot use
 // it, because it has no update ID for the device to confirm.
-func AnswerChunks(network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
+//
+// That chunk is built in buf, if it has room.
+func AnswerChunks(buf []byte, network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
 	if len(config) > maxChunk {
 		Chunks(network, update, config, signer, yield)
 		return
 	}
-	yield(appendChunkData(make([]byte, 0, chunkHeader+len(config)), network, config))
+	yield(appendChunkData(buf[:0], network, config))
 }
 
 // AppendRevocations appends the payload of a NETWORK_CREDENTIALS packet that holds revocations and nothing else. A device reads

@@ -373,7 +373,7 @@ func TestAnswerChunks(t *testing.T) {
 		config := bytes.Repeat([]byte{'x'}, size)
 		var sizes []int
 		var data []byte
-		vl2.AnswerChunks(network, 1, config, blankSigner{}, func(chunk []byte) {
+		vl2.AnswerChunks(nil, network, 1, config, blankSigner{}, func(chunk []byte) {
 			if got := vl2.NetworkID(binary.BigEndian.Uint64(chunk)); got != network {
 				t.Errorf("a chunk names the network %v, want %v", got, network)
 			}
