@@ -288,8 +288,9 @@ const (
 	timerSlack = 50 * time.Microsecond
 
 	minGathered  = 2.5 // datagrams per sleep below which sleeping saves nothing: a timer costs as much as two wake-ups
-	fewGathered  = 4   // with fewer, a longer sleep is better
-	manyGathered = 8   // with more, half the time is nearly as good
+	newGathered  = 4   // assumed when sleeping begins
+	fewGathered  = 8   // with fewer, a longer sleep is better: a wake-up costs as much as several datagrams that need no answer
+	manyGathered = 16  // with more, half the time is nearly as good
 	meanOver     = 8   // approximate number of sleeps in the moving average
 	retryAfter   = 512 // waits without a sleep before sleeping is tried again
 )
@@ -307,7 +308,7 @@ type batchWaiter struct {
 }
 
 func newBatchWaiter(limit time.Duration) batchWaiter {
-	return batchWaiter{limit: limit, sleep: limit, mean: fewGathered, awake: retryAfter}
+	return batchWaiter{limit: limit, sleep: limit, mean: newGathered, awake: retryAfter}
 }
 
 // next returns how long to sleep; 0 means to wait for the next datagram instead.
@@ -333,6 +334,6 @@ func (w *batchWaiter) observe(n int) {
 		w.mean *= float32(longer) / float32(w.sleep)
 		w.sleep = longer
 	case w.mean < minGathered:
-		w.mean, w.awake = fewGathered, retryAfter
+		w.mean, w.awake = newGathered, retryAfter
 	}
 }
