@@ -15,8 +15,14 @@ func (c *Config) MaxSessions(memory uint64) int {
 	return cmp.Or(c.Peers.MaxSessions, shareOf(memory, 8<<10, packetpath.DefaultLimits().MaxSessions))
 }
 
-// maxSubscriptions returns how many multicast subscriptions strangers can make a member keep.
-func maxSubscriptions(memory uint64) int { return shareOf(memory, 8<<10, 1<<20) }
+// maxSubscriptions returns how many multicast subscriptions strangers can make a member keep. A device has five, so on a large
+// machine the limit must not end at a million.
+func maxSubscriptions(memory uint64) int {
+	if memory == 0 {
+		return 0 // the default of the table
+	}
+	return shareOf(memory, 8<<10, math.MaxInt32)
+}
 
 // shareOf returns how many things fit into the memory if each reserves some bytes, but not more than most.
 func shareOf(memory, each uint64, most int) int {
