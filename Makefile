@@ -226,6 +226,10 @@ bench-compare: build ## Measure this version and a commit in turns; fail if this
 	@$(call build-release,$(BASE)); \
 	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
+.PHONY: bench-mix
+bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=500000] [ZEROTIER=1.14/zerotier-one, as root]
+	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),500000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
+
 .PHONY: bench-zerotier
 bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))

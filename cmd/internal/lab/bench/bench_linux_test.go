@@ -2,12 +2,16 @@ package main
 
 import (
 	"bytes"
+	"math"
+	"net/netip"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rootd/rootd/scripts/testenv"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 func TestMedian(t *testing.T) {
@@ -33,10 +37,53 @@ func TestBadFlags(t *testing.T) {
 		{"-other {port}", "start the command with exec"},
 		{"-other {port} -than x", "omit -than or -other"},
 		{"-members 9", "1 to 5"},
+		{"-mix 1s", "5s at least"},
+		{"-mix 5s -members 3", "omit -wire, -members"},
+		{"-restart", "give -mix"},
 	} {
 		var out bytes.Buffer
 		if err := command(t.Context(), strings.Fields(tc.args), &out, &out); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("bench %s: %v, want %q", tc.args, err, tc.want)
+		}
+	}
+}
+
+func TestRestartResult(t *testing.T) {
+	var got restartResult
+	for second, waiting := range []int{1000, 501, 500, 11, 10, 1, 0, 0} {
+		got.note(waiting, 1000, time.Duration(second)*time.Second)
+	}
+	if want := (restartResult{Half: 2, Most: 4, All: 6}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+// TestMixIsThatOfRealClients compares an hour of the fleet with the captures of real clients.
+func TestMixIsThatOfRealClients(t *testing.T) {
+	const devices, ticks = 10, int(time.Hour / tickEvery)
+	for _, tc := range []struct {
+		name     string
+		networks int
+		want     traffic // of one device
+	}{
+		{"idle", 0, traffic{768, 32_000}},
+		{"in a network, half with 1.14 and half with 1.16", 1, traffic{918, 55_500}},
+	} {
+		p := &population{root: 0x8056c2e21c, identities: syntheticDevices(vl1.PublicKey{}, devices), networks: tc.networks}
+		f, err := newFleet(p, vl1.Key{}, &vl1.World{}, netip.MustParseAddrPort("127.0.0.1:9993"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range devices * ticks {
+			d := &f.devices[i%devices]
+			d.started, d.online, d.wantsConfig = true, true, false // as if the root had answered
+			f.tick(i % devices)
+			f.sockets[0].n, f.sockets[1].n = 0, 0 // nothing is sent
+		}
+		f.close()
+		got := traffic{f.sent.packets / devices, f.sent.bytes / devices}
+		if got.packets != tc.want.packets || math.Abs(float64(got.bytes)/float64(tc.want.bytes)-1) > 0.05 {
+			t.Errorf("%s: %+v in an hour, want %+v", tc.name, got, tc.want)
 		}
 	}
 }

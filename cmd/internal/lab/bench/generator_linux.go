@@ -90,7 +90,7 @@ func (g *generator) run(l *load, s *server, d time.Duration, row int, perSecond 
 	blank := make([]byte, frameSize)
 	send := func(frames int) {
 		for range frames {
-			l.post(&l.clients[0], blanksTo, blank)
+			l.post(l.clients[0].at, blanksTo, blank)
 		}
 		l.flush()
 	}

@@ -56,21 +56,23 @@ type lab struct {
 }
 
 func (l *lab) listen() (err error) {
-	l.conn, err = udp.Listen(netip.AddrPortFrom(netip.IPv4Unspecified(), 0), udp.Options{RecvBuffer: 16 << 20, SendBuffer: 16 << 20, NoWait: true, Coalesce: true})
+	l.conn, err = listen()
 	return err
 }
 
-func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error) {
-	l = &lab{c: c}
-	if l.dir, err = os.MkdirTemp("", "bench"); err != nil {
-		return nil, err
-	}
-	l.host = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+// emptyLab returns a lab without servers and load.
+func emptyLab(c *config) (l *lab, err error) {
+	l = &lab{c: c, host: netip.AddrFrom4([4]byte{127, 0, 0, 1})}
 	if c.zeroTier {
 		l.host = isolatedHost
-		if err := makeAddressesLocal(ctx); err != nil {
-			return nil, err
-		}
+	}
+	l.dir, err = os.MkdirTemp("", "bench")
+	return l, err
+}
+
+func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error) {
+	if l, err = emptyLab(c); err != nil {
+		return nil, err
 	}
 	if !c.wire {
 		err = l.listen()
@@ -129,8 +131,12 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err != nil {
 		return nil, err
 	}
+	known := population{root: root.Address, networks: 1}
+	for _, id := range ids {
+		known.identities = append(known.identities, id.Identity)
+	}
 	if c.other != "" {
-		if err := l.startOther(root.Address, ids); err != nil {
+		if err := l.startOther(&known); err != nil {
 			return nil, err
 		}
 	}
@@ -143,7 +149,7 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if err := l.grow(ctx, stderr); err != nil {
 		return nil, err
 	}
-	if err := l.addClients(ctx, root.Address, ids, stderr); err != nil {
+	if err := l.addClients(ctx, &known, stderr); err != nil {
 		return nil, err
 	}
 	if l.load, err = newLoad(ids, root, l.conn, l.host.As4()[0]); err != nil {
@@ -295,21 +301,17 @@ func (l *lab) start(ctx context.Context, m *procs.Member) error {
 }
 
 // addClients adds the clients to rootd's log, among other peers.
-func (l *lab) addClients(ctx context.Context, root vl1.Address, clients []*vl1.SecretIdentity, stderr io.Writer) error {
+func (l *lab) addClients(ctx context.Context, clients *population, stderr io.Writer) error {
 	fmt.Fprintf(stderr, "importing %d peers\n", l.c.peers)
-	known := make([]vl1.Identity, len(clients))
-	for i, id := range clients {
-		known[i] = id.Identity
-	}
 	for _, m := range []*procs.Member{l.root, l.than} {
 		if m == nil {
 			continue
 		}
-		if err := importPeers(ctx, m, known, l.c.peers-len(known)); err != nil {
+		if err := importPeers(ctx, m, clients.identities, l.c.peers-len(clients.identities)); err != nil {
 			return err
 		}
 		if !l.c.wire && l.c.only.MatchString(configScenario) {
-			if err := addNetwork(ctx, m, networkOf(root), clients); err != nil {
+			if err := addNetworks(ctx, m, clients); err != nil {
 				return err
 			}
 		}
@@ -381,13 +383,13 @@ func (l *lab) grow(ctx context.Context, stderr io.Writer) error {
 }
 
 // startOther starts the other root server with rootd's identity. The first HELLO shows whether it serves.
-func (l *lab) startOther(root vl1.Address, clients []*vl1.SecretIdentity) error {
+func (l *lab) startOther(clients *population) error {
 	dir := filepath.Join(l.dir, "other")
 	if err := l.giveIdentity(dir); err != nil {
 		return err
 	}
 	if l.c.zeroTier {
-		if err := l.prepareZeroTier(dir, root, clients); err != nil {
+		if err := l.prepareZeroTier(dir, clients); err != nil {
 			return err
 		}
 	}

@@ -21,16 +21,13 @@ const (
 // load simulates the clients of a root for a benchmark: they send HELLOs, answer the root's ECHOs, and send the packets of a
 // scenario. It belongs to one goroutine.
 type load struct {
-	conn    udp.Conn
-	sender  udp.Sender
+	*socket
 	clients []peer
 	byAddr  map[vl1.Address]*peer
 	root    vl1.Identity
 	rootAt  netip.AddrPort
 	rng     rand.PCG
 
-	in, out  []udp.Message
-	n        int // number of messages in out
 	frames   []byte
 	next     int // next client to send
 	current  *peer
@@ -53,17 +50,16 @@ type peer struct {
 
 func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, network byte) (*load, error) {
 	l := &load{
-		conn: conn, sender: conn.NewSender(sendBatch), root: root, rng: *rand.NewPCG(rand.Uint64(), 1),
+		socket: newSocket(conn), root: root, rng: *rand.NewPCG(rand.Uint64(), 1),
 		byAddr: make(map[vl1.Address]*peer, len(ids)), clients: make([]peer, len(ids)),
-		in: messages(), out: messages(), frames: make([]byte, len(ids)*frameSize),
+		frames: make([]byte, len(ids)*frameSize),
 	}
 	for i, id := range ids {
 		key, err := id.Agree(&root.Key)
 		if err != nil {
 			return nil, err
 		}
-		n := uint32(i*257+1) & (1<<22 - 1) // as in rootswarm, consecutive clients are in different networks
-		l.clients[i] = peer{number: i, id: id, key: key, at: netip.AddrFrom4([4]byte{network, 64 | byte(n>>16), byte(n >> 8), byte(n)})}
+		l.clients[i] = peer{number: i, id: id, key: key, at: clientIP(network, i)}
 		l.byAddr[id.Address] = &l.clients[i]
 		// The root does not look into relayed packets, so their content can be random.
 		to := ids[(i+len(ids)/2)%len(ids)]
@@ -75,26 +71,13 @@ func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, networ
 	return l, nil
 }
 
-func messages() []udp.Message {
-	m := make([]udp.Message, sendBatch)
-	b := make([]byte, sendBatch*bufferSize)
-	for i := range m {
-		m[i].Buf = b[i*bufferSize : (i+1)*bufferSize : (i+1)*bufferSize]
-	}
-	return m
-}
+// maxClients is the number of addresses that clientIP has.
+const maxClients = 1 << 22
 
-func (l *load) post(from *peer, to netip.AddrPort, b []byte) {
-	m := &l.out[l.n]
-	m.N, m.Addr, m.Local = copy(m.Buf, b), to, from.at
-	if l.n++; l.n == len(l.out) {
-		l.flush()
-	}
-}
-
-func (l *load) flush() {
-	_, _ = l.sender.Write(l.out[:l.n]) // packets that were not sent count as lost
-	l.n = 0
+// clientIP returns the address of a client in a /8. As in rootswarm, consecutive clients are in different networks.
+func clientIP(network byte, client int) netip.Addr {
+	n := uint32(client*257+1) % maxClients
+	return netip.AddrFrom4([4]byte{network, 64 | byte(n>>16), byte(n >> 8), byte(n)})
 }
 
 func (l *load) turn() *peer {
@@ -127,21 +110,7 @@ func (l *load) request(p *peer, v vl1.Verb, buf []byte) []byte {
 }
 
 // receive processes incoming packets and answers the root's ECHOs.
-func (l *load) receive() (any bool) {
-	for {
-		n, err := l.conn.Read(l.in)
-		if err != nil {
-			return any
-		}
-		any = any || n > 0
-		for i := range l.in[:n] {
-			l.take(&l.in[i])
-		}
-		if n < len(l.in) {
-			return any
-		}
-	}
-}
+func (l *load) receive() (any bool) { return l.read(l.take) }
 
 func (l *load) take(m *udp.Message) {
 	pkt, err := vl1.ParsePacket(m.Buf[:m.N])
@@ -173,32 +142,31 @@ func (l *load) take(m *udp.Message) {
 			p.known = p.known || l.lenient
 		}
 		return
-	case vl1.VerbHello:
-		l.answerHello(p, pkt, m.Addr)
-		return
 	case vl1.VerbEcho:
-	default: // RENDEZVOUS
-		return
+		if !late {
+			p.known = true
+			l.asked++
+		}
 	}
-	if !late {
-		p.known = true
-		l.asked++
+	if ok := answerChallenge(make([]byte, 0, 128), l.rng.Uint64(), pkt, &p.key, m.Addr); ok != nil {
+		l.post(p.at, m.Addr, ok)
 	}
-	ok := vl1.AppendOKEcho(vl1.NewPacket(make([]byte, 0, 128), l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbOK), pkt.ID(), pkt.Payload())
-	vl1.Armor(ok, &p.key, vl1.SuiteSalsa)
-	l.post(p, m.Addr, ok)
 }
 
-// answerHello confirms the path of a client to zerotier-one.
-func (l *load) answerHello(p *peer, hello vl1.Packet, root netip.AddrPort) {
+// answerChallenge returns the answer to an ECHO or a HELLO, with which a root confirms a path. It returns nil for any other packet.
+func answerChallenge(buf []byte, id uint64, pkt vl1.Packet, key *vl1.Key, root netip.AddrPort) vl1.Packet {
+	ok := vl1.NewPacket(buf, id, pkt.Source(), pkt.Dest(), vl1.VerbOK)
 	var h vl1.Hello
-	if vl1.DecodeHello(hello, &p.key, &h) != nil {
-		return
+	switch {
+	case pkt.Verb() == vl1.VerbEcho:
+		ok = vl1.AppendOKEcho(ok, pkt.ID(), pkt.Payload())
+	case pkt.Verb() == vl1.VerbHello && vl1.DecodeHello(pkt, key, &h) == nil:
+		ok = vl1.AppendOKHello(ok, pkt.ID(), &vl1.OKHello{Clock: h.Clock, Protocol: 13, Major: 1, Minor: 14, SeenAt: root})
+	default:
+		return nil
 	}
-	ok := vl1.NewPacket(make([]byte, 0, 128), l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbOK)
-	ok = vl1.AppendOKHello(ok, hello.ID(), &vl1.OKHello{Clock: h.Clock, Protocol: 13, Major: 1, Minor: 14, SeenAt: root})
-	vl1.Armor(ok, &p.key, vl1.SuiteSalsa)
-	l.post(p, root, ok)
+	vl1.Armor(ok, key, vl1.SuiteSalsa)
+	return ok
 }
 
 // at switches the load to another server.
@@ -227,7 +195,7 @@ func (l *load) introduce(ctx context.Context, root netip.AddrPort, lenient bool)
 		for i := range l.clients {
 			if p := &l.clients[i]; !p.known {
 				unknown++
-				l.post(p, l.rootAt, l.hello(p, buf))
+				l.post(p.at, l.rootAt, l.hello(p, buf))
 				if unknown%sendBatch == 0 {
 					l.flush()
 					if !wait.For(ctx, 10*time.Millisecond) {

@@ -45,6 +45,10 @@ type config struct {
 	json     bool
 	cores    [2]int // of the servers and of the load; -1: any
 	wire     bool   // the load comes from another network namespace
+
+	mix          time.Duration // for which each server is measured under the real mix; 0: the scenarios run instead
+	otherClients int           // of the other root, under the mix
+	restart      bool          // rootd is restarted in the middle of the mix
 }
 
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -65,7 +69,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\nNeeds rootctl beside rootd")
 	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
-	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root and -identities", func(path string) error {
+	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root", func(path string) error {
 		c.other, c.zeroTier = "exec "+path+" -U -p{port} {dir}", true
 		return nil
 	})
@@ -75,6 +79,10 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.IntVar(&c.cores[0], "server-core", 0, "core of the servers; -1: all cores")
 	flags.IntVar(&c.cores[1], "load-core", 1, "core of the load")
 	flags.BoolVar(&c.wire, "wire", false, "compare relays in the driver (relay.express) with those through sockets, and with the virtual card alone. The CPU time includes\nthat of the kernel for arriving packets. Needs root")
+	flags.DurationVar(&c.mix, "mix", 0, "play what real devices send, in real time, and measure each server for this `duration`.\n"+
+		"-only selects among: "+strings.Join(mixNames(), ", "))
+	flags.IntVar(&c.otherClients, "other-clients", 50_000, "with -mix: the most clients for a root that is not rootd")
+	flags.BoolVar(&c.restart, "restart", false, "with -mix: restart rootd after half of the time")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -86,21 +94,35 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case c.rounds < 1 || c.length < 100*time.Millisecond:
 		return errors.New("need at least one round of at least 100ms")
-	case c.clients < 100 || c.clients > 1<<20 || c.peers < c.clients:
-		return fmt.Errorf("-clients %d, -peers %d: need 100 clients at least, and no fewer peers than clients", c.clients, c.peers)
+	case min(c.clients, c.otherClients) < 100 || c.clients >= maxClients:
+		return fmt.Errorf("need 100 clients at least, and fewer than %d", maxClients)
+	case c.mix == 0 && c.peers < c.clients:
+		return fmt.Errorf("-clients %d, -peers %d: need no fewer peers than clients", c.clients, c.peers)
+	case c.mix != 0 && (c.mix < tickEvery || c.wire || c.members > 1 || c.file != ""):
+		return fmt.Errorf("-mix: give %v at least, and omit -wire, -members and -identities", tickEvery)
+	case c.restart && (c.mix == 0 || c.other != ""):
+		return errors.New("-restart: give -mix, and no other root")
 	case c.members < 1 || c.members > 5:
 		return fmt.Errorf("-members %d: 1 to 5", c.members)
 	case c.cores[0] == c.cores[1], c.wire && min(c.cores[0], c.cores[1]) < 0:
 		return errors.New("the servers and the load need a core each")
-	case c.zeroTier && (c.wire || c.file == ""):
-		return errors.New("-zerotier-one: omit -wire, and give -identities, because it refuses synthetic ones")
+	case c.zeroTier && c.wire:
+		return errors.New("-zerotier-one: omit -wire")
 	case c.other == "":
-	case c.than != "":
+	case c.than != "" && c.mix == 0:
 		return errors.New("compare with another build or with another root: omit -than or -other")
 	case !strings.Contains(c.other, "{port}"):
 		return errors.New("-other: the command must contain {port}")
 	case !strings.Contains(c.other, "exec "):
 		return errors.New("-other: start the command with exec, so that the server can be measured and stopped")
+	}
+	if c.zeroTier {
+		if err := makeAddressesLocal(ctx); err != nil {
+			return err
+		}
+	}
+	if c.mix != 0 {
+		return c.runMix(ctx, stdout, stderr)
 	}
 	return c.run(ctx, stdout, stderr)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"net/netip"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
@@ -12,37 +13,66 @@ import (
 
 const configScenario = "configuration of a network"
 
-// networkOf returns the private network in which all clients are authorized.
-func networkOf(root vl1.Address) vl2.NetworkID { return vl2.MakeNetworkID(root, 1) }
+// subnet is that of every network.
+var subnet = netip.MustParsePrefix("10.0.0.0/8")
 
-func addNetwork(ctx context.Context, m *procs.Member, id vl2.NetworkID, clients []*vl1.SecretIdentity) error {
-	a := admin.NewClient(m.Socket())
-	defer a.Close()
-	if _, err := a.CreateNetwork(ctx, &admin.Change{ID: id}); err != nil {
-		return err
-	}
-	changes := &admin.DeviceChanges{Network: id}
-	for _, c := range clients {
-		changes.Devices = append(changes.Devices, admin.DeviceChange{
-			Address: c.Address, Identity: c.Identity.String(), Set: []string{"authorized", "identity"},
-			DeviceSettings: admin.DeviceSettings{Authorized: true},
-		})
-	}
-	_, err := a.ChangeDevices(ctx, changes)
-	return err
+// population is the clients of a root. Each is authorized in one private network, unless there are none.
+type population struct {
+	root       vl1.Address
+	identities []vl1.Identity
+	networks   int
 }
 
-// requestOf114 is what a client of version 1.14 tells about itself, and that it has no configuration yet.
-var requestOf114 = func() []byte {
-	d := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("vend", 1).AppendUint("pv", 13).AppendUint("majv", 1).AppendUint("minv", 14).
-		AppendUint("revv", 1).AppendUint("mr", 1024).AppendUint("mc", 128).AppendUint("mcr", 64).AppendUint("mt", 128).AppendUint("revr", 1)
-	const revisionAndTime = 16
-	return append(append(binary.BigEndian.AppendUint16(nil, uint16(len(d))), d...), make([]byte, revisionAndTime)...)
-}()
+// placeOf returns the network of a device, and its address there. Consecutive devices are in different networks.
+func (p *population) placeOf(device int) (vl2.NetworkID, netip.Addr) {
+	host := 2*(device/p.networks) + 1 // never 0 or 256
+	ip := netip.AddrFrom4([4]byte{10, byte(host >> 16), byte(host >> 8), byte(host)})
+	return vl2.MakeNetworkID(p.root, uint32(1+device%p.networks)), ip
+}
 
+func addNetworks(ctx context.Context, m *procs.Member, p *population) error {
+	a := admin.NewClient(m.Socket())
+	defer a.Close()
+	for first := range p.networks {
+		id, _ := p.placeOf(first)
+		settings := admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: subnet}}}
+		if _, err := a.CreateNetwork(ctx, &admin.Change{ID: id, Set: []string{"routes"}, NetworkSettings: settings}); err != nil {
+			return err
+		}
+		changes := &admin.DeviceChanges{Network: id}
+		for i := first; i < len(p.identities); i += p.networks {
+			_, ip := p.placeOf(i)
+			changes.Devices = append(changes.Devices, admin.DeviceChange{
+				Address: p.identities[i].Address, Identity: p.identities[i].String(), Set: []string{"authorized", "identity", "addresses"},
+				DeviceSettings: admin.DeviceSettings{Authorized: true, Addresses: []netip.Addr{ip}},
+			})
+		}
+		if _, err := a.ChangeDevices(ctx, changes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// metadataOf114 is what a client of version 1.14 tells about itself in a request.
+var metadataOf114 = vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("vend", 1).AppendUint("pv", 12).
+	AppendUint("majv", 1).AppendUint("minv", 14).AppendUint("revv", 1).
+	AppendUint("mr", 1024).AppendUint("mc", 128).AppendUint("mcr", 64).AppendUint("mt", 128).
+	AppendUint("f", 0).AppendUint("revr", 1).AppendText("o", "linux/x86_64")
+
+// heldConfig identifies the configuration that a client has. The zero value stands for none.
+type heldConfig struct{ revision, time uint64 }
+
+func appendConfigRequest(pkt vl1.Packet, network vl2.NetworkID, held heldConfig) vl1.Packet {
+	pkt = binary.BigEndian.AppendUint64(pkt, uint64(network))
+	pkt = append(binary.BigEndian.AppendUint16(pkt, uint16(len(metadataOf114))), metadataOf114...)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(pkt, held.revision), held.time)
+}
+
+// configRequest returns the first request of a client, whose answer needs new certificates.
 func (l *load) configRequest(p *peer, buf []byte) []byte {
 	pkt := vl1.NewPacket(buf[:0], l.rng.Uint64(), l.root.Address, p.id.Address, vl1.VerbNetworkConfigRequest)
-	pkt = vl1.AppendNetworkConfigRequest(pkt, &vl1.NetworkConfigRequest{Network: uint64(networkOf(l.root.Address)), Rest: requestOf114})
+	pkt = appendConfigRequest(pkt, vl2.MakeNetworkID(l.root.Address, 1), heldConfig{})
 	vl1.Armor(pkt, &p.key, vl1.SuiteSalsa)
 	return pkt
 }

@@ -110,7 +110,7 @@ func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build f
 		for n := 0; n < 2*sendBatch && sent-lost-(l.returned()-begun) < window && (most == 0 || sent < most); n += row {
 			b := build(l, l.turn(), buf)
 			for range row {
-				l.post(l.current, at, b)
+				l.post(l.current.at, at, b)
 			}
 			sent += row
 		}
@@ -134,7 +134,8 @@ func (l *load) open(at netip.AddrPort, d time.Duration, perSecond int, build fun
 	before, sent := l.returned(), 0
 	for begin := time.Now(); time.Since(begin) <= d; {
 		for due := int(float64(perSecond) * time.Since(begin).Seconds()); sent < due; sent++ {
-			l.post(l.turn(), at, build(l, l.current, buf))
+			p := l.turn()
+			l.post(p.at, at, build(l, p, buf))
 		}
 		l.flush()
 		l.receive()

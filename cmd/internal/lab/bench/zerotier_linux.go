@@ -8,8 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // zerotier-one serves no loopback address, and calls ZeroTier's roots. So the comparison with it runs in a network namespace without a way
@@ -27,28 +25,37 @@ func makeAddressesLocal(ctx context.Context) error {
 	return nil
 }
 
-// prepareZeroTier makes the zerotier-one in dir the root of rootd's planet, and the controller of the same network.
-func (l *lab) prepareZeroTier(dir string, root vl1.Address, clients []*vl1.SecretIdentity) error {
+// prepareZeroTier makes the zerotier-one in dir the root of rootd's planet, and the controller of the same networks. The clients are in its
+// cache of peers, because it would refuse a synthetic identity in a HELLO.
+func (l *lab) prepareZeroTier(dir string, clients *population) error {
 	planet, err := os.ReadFile(filepath.Join(l.root.DataDir, "planet"))
 	if err != nil {
 		return err
 	}
-	id := networkOf(root)
-	network := filepath.Join("controller.d", "network", id.String())
 	files := map[string]string{
-		"planet":          string(planet),
-		"local.conf":      `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "allowSecondaryPort": false}}`,
-		network + ".json": fmt.Sprintf(`{"id": "%s", "nwid": "%[1]s", "objtype": "network", "private": true}`, id),
+		"planet":     string(planet),
+		"local.conf": `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "allowSecondaryPort": false}}`,
 	}
-	for _, c := range clients {
-		files[filepath.Join(network, "member", c.Address.String()+".json")] = fmt.Sprintf(
-			`{"id": "%s", "address": "%[1]s", "nwid": "%s", "objtype": "member", "authorized": true}`, c.Address, id)
-	}
-	if err := os.MkdirAll(filepath.Join(dir, network, "member"), 0o700); err != nil {
-		return err
+	for i, id := range clients.identities {
+		const format, versionAndPaths = "\x02", 10 // see packetpath.DecodeKnownPeer
+		files[filepath.Join("peers.d", id.Address.String()+".peer")] = format + string(id.AppendBinary(nil)) + string(make([]byte, versionAndPaths))
+		if clients.networks == 0 {
+			continue
+		}
+		network, ip := clients.placeOf(i)
+		base := filepath.Join("controller.d", "network", network.String())
+		files[base+".json"] = fmt.Sprintf(
+			`{"id": "%s", "nwid": "%[1]s", "objtype": "network", "private": true, "routes": [{"target": "%s"}]}`, network, subnet)
+		files[filepath.Join(base, "member", id.Address.String()+".json")] = fmt.Sprintf(
+			`{"id": "%s", "address": "%[1]s", "nwid": "%s", "objtype": "member", "authorized": true, "ipAssignments": ["%s"]}`,
+			id.Address, network, ip)
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+		file := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+			return err
+		}
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			return err
 		}
 	}
