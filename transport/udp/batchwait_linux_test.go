@@ -18,7 +18,8 @@ func TestPatience(t *testing.T) {
 		{perSecond: 1000, asleep: [2]float64{0, 0.03}, sleep: limit},
 		{perSecond: 8000, asleep: [2]float64{0, 0.03}, sleep: limit},
 		{perSecond: 15_000, asleep: [2]float64{0.9, 1}, sleep: limit, fewest: 2.5, most: 3.5},
-		{perSecond: 50_000, asleep: [2]float64{0.9, 1}, sleep: limit / 2, fewest: 4, most: 8},
+		{perSecond: 50_000, asleep: [2]float64{0.9, 1}, sleep: limit, fewest: 8, most: 16},
+		{perSecond: 100_000, asleep: [2]float64{0.9, 1}, sleep: limit / 2, fewest: 8, most: 16},
 		{perSecond: 300_000, asleep: [2]float64{0.9, 1}, sleep: limit / 4, fewest: 8, most: 16},
 	} {
 		p := newBatchWaiter(limit)
