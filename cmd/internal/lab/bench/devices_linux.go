@@ -32,7 +32,7 @@ const (
 	// pathAlive is the silence after which a client takes its path to the root for dead.
 	pathAlive = 19 * time.Second
 	// startWindow is how many devices may wait for their first answers. So devices start as fast as the server takes them.
-	startWindow = 256
+	startWindow = 2048
 	ticksAtOnce = 256 // between two reads of the sockets
 )
 

@@ -33,14 +33,15 @@ func mixNames() (names []string) {
 }
 
 const (
-	networkSize = 1000
+	networkSize = 10_000
 	// settleFor is the time between the start of the last device and the measurement, in which the server writes them to its log.
 	settleFor = 2 * tickEvery
 	// stalledAfter is the time without a device that gets ready, after which a run fails.
 	stalledAfter = time.Minute
 	// maxLag is the delay of the load at which a run fails. The server would take all paths for broken.
-	maxLag = 3 * time.Second
-	month  = 30 * 24 * time.Hour
+	maxLag      = 3 * time.Second
+	reportEvery = 10 // seconds between two lines of progress
+	month       = 30 * 24 * time.Hour
 )
 
 // subject is a server to measure.
@@ -135,6 +136,7 @@ func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Wri
 		return nil, err
 	}
 	defer r.fleet.close()
+	r.report("the server knows them")
 	if err := r.attach(ctx); err != nil {
 		return nil, err
 	}
@@ -153,7 +155,7 @@ func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Wri
 }
 
 func (r *mixRun) report(format string, args ...any) {
-	fmt.Fprintf(r.progress, "%s, %s: %s\n", r.result.Mix, r.result.Server, fmt.Sprintf(format, args...))
+	fmt.Fprintf(r.progress, "%s %s, %s: %s\n", time.Now().Format(time.TimeOnly), r.result.Mix, r.result.Server, fmt.Sprintf(format, args...))
 }
 
 // server returns the server that is measured.
@@ -231,6 +233,9 @@ func (r *mixRun) attach(ctx context.Context) error {
 		if err := f.play(ctx, time.Second); err != nil {
 			return err
 		}
+		if int(f.now.Seconds())%reportEvery == 0 {
+			r.report("%d devices wait, and the load lags by %.2f s", f.waiting(), f.lag.Seconds())
+		}
 		if f.lag > maxLag {
 			return fmt.Errorf("the load is %v behind its schedule: use fewer clients, or an idle machine", f.lag.Round(time.Second))
 		}
@@ -296,7 +301,6 @@ func (r *mixRun) restart(ctx context.Context, d time.Duration) error {
 	}
 	started, pid, used := f.now, r.root.Process().PID(), time.Duration(0)
 	r.report("stopped and started after %.1f s", (started - signalled).Seconds())
-	const reportEvery = 15 // steps of a second
 	for step := 1; f.now-signalled < d; step++ {
 		if err := f.play(ctx, time.Second); err != nil {
 			return err

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"net/netip"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
@@ -39,15 +40,12 @@ func addNetworks(ctx context.Context, m *procs.Member, p *population) error {
 		if _, err := a.CreateNetwork(ctx, &admin.Change{ID: id, Set: []string{"routes"}, NetworkSettings: settings}); err != nil {
 			return err
 		}
-		changes := &admin.DeviceChanges{Network: id}
+		table := []byte("address,ip,authorized\n") // an import is much faster than a change of as many devices
 		for i := first; i < len(p.identities); i += p.networks {
 			_, ip := p.placeOf(i)
-			changes.Devices = append(changes.Devices, admin.DeviceChange{
-				Address: p.identities[i].Address, Identity: p.identities[i].String(), Set: []string{"authorized", "identity", "addresses"},
-				DeviceSettings: admin.DeviceSettings{Authorized: true, Addresses: []netip.Addr{ip}},
-			})
+			table = fmt.Appendf(table, "%v,%v,yes\n", p.identities[i].Address, ip)
 		}
-		if _, err := a.ChangeDevices(ctx, changes); err != nil {
+		if _, err := a.ImportDevices(ctx, &admin.DeviceImport{Network: id, File: table}); err != nil {
 			return err
 		}
 	}
