@@ -30,10 +30,10 @@ const (
 	credentialsLen = 281 // bytes of the payload with a certificate of membership; a root without services does not read it
 
 	// pathAlive is the silence after which a client takes its path to the root for dead.
-	pathAlive = 19 * time.Second
-	// startWindow is how many devices may wait for their first answers. So devices start as fast as the server takes them.
-	startWindow = 2048
-	ticksAtOnce = 256 // between two reads of the sockets
+	pathAlive   = 19 * time.Second
+	startWindow = 2048 // devices, see fleet.window
+	smallWindow = 128  // the same for a server with a small socket buffer
+	ticksAtOnce = 256  // between two reads of the sockets
 )
 
 // device is one client. It has no pointers, so that the garbage collector does not read a million of them.
@@ -74,6 +74,10 @@ type fleet struct {
 	unstarted []int         // in random order, so that the server's memory is not in the order of the ticks
 	starting  int           // devices that have started and are not ready
 	pairs     bool          // each device relays one packet, so that it is introduced to a partner
+	// isCached is for zerotier-one. The first packet of a peer makes it read its cache, but it would still check the identity in a HELLO.
+	// So a device begins with other packets.
+	isCached bool
+	window   int // how many devices may wait for their first answers. So devices start as fast as the server takes them
 
 	sent, received traffic
 	lag            time.Duration // the longest delay of a tick
@@ -95,7 +99,8 @@ func syntheticDevices(key vl1.PublicKey, n int) []vl1.Identity {
 
 func newFleet(p *population, key vl1.Key, planet *vl1.World, server netip.AddrPort) (*fleet, error) {
 	f := &fleet{
-		population: p, key: key, planet: planet, server: server, rng: rand.New(rand.NewPCG(rand.Uint64(), 1)),
+		population: p, window: startWindow, key: key, planet: planet, server: server,
+		rng:     rand.New(rand.NewPCG(rand.Uint64(), 1)),
 		devices: make([]device, len(p.identities)), byAddress: make(map[vl1.Address]int32, len(p.identities)),
 		packet: make([]byte, 0, bufferSize), plain: make([]byte, vl1.MaxPacket),
 	}
@@ -139,7 +144,7 @@ func (f *fleet) play(ctx context.Context, d time.Duration) error {
 		for last := min(due, f.ticked+ticksAtOnce); f.ticked < last; f.ticked++ {
 			f.tick(f.ticked % n)
 		}
-		for f.starting < startWindow && len(f.unstarted) > 0 {
+		for f.starting < f.window && len(f.unstarted) > 0 {
 			f.start(f.unstarted[0])
 			f.unstarted = f.unstarted[1:]
 		}
@@ -172,6 +177,11 @@ func (f *fleet) start(i int) {
 
 // greet sends a HELLO of its own from each socket, so that the root learns both paths at once. A real client takes four minutes for that.
 func (f *fleet) greet(i int) {
+	if f.isCached {
+		f.send(i, f.begin(i, vl1.VerbNop))
+		f.send(i, f.begin(i, vl1.VerbEcho))
+		return
+	}
 	for _, s := range f.sockets {
 		f.post(s, i, f.hello(i))
 	}

@@ -69,7 +69,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\nNeeds rootctl beside rootd")
 	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
-	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root", func(path string) error {
+	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root; without -mix also -identities", func(path string) error {
 		c.other, c.zeroTier = "exec "+path+" -U -p{port} {dir}", true
 		return nil
 	})
@@ -106,8 +106,8 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return fmt.Errorf("-members %d: 1 to 5", c.members)
 	case c.cores[0] == c.cores[1], c.wire && min(c.cores[0], c.cores[1]) < 0:
 		return errors.New("the servers and the load need a core each")
-	case c.zeroTier && c.wire:
-		return errors.New("-zerotier-one: omit -wire")
+	case c.zeroTier && (c.wire || c.mix == 0 && c.file == ""):
+		return errors.New("-zerotier-one: omit -wire, and give -mix or -identities, because it refuses a synthetic identity in a HELLO")
 	case c.other == "":
 	case c.than != "" && c.mix == 0:
 		return errors.New("compare with another build or with another root: omit -than or -other")

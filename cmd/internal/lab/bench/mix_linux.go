@@ -33,7 +33,9 @@ func mixNames() (names []string) {
 }
 
 const (
-	networkSize = 10_000
+	// rootd gets large networks, because it imports them faster. zerotier-one gets small ones, because it sorts the addresses of a whole
+	// network for each request.
+	networkSize, otherNetworkSize = 10_000, 100
 	// settleFor is the time between the start of the last device and the measurement, in which the server writes them to its log.
 	settleFor = 2 * tickEvery
 	// stalledAfter is the time without a device that gets ready, after which a run fails.
@@ -167,7 +169,8 @@ func (r *mixRun) setUp(ctx context.Context, m mix, s subject) (err error) {
 		return err
 	}
 	args := append([]string{"-peers-max-sessions", strconv.Itoa(2 * r.result.Devices)}, r.c.args...)
-	if r.root, err = r.startRootd(ctx, s.bin, filepath.Join(r.dir, "root"), s.name, args); err != nil {
+	r.root, err = r.startRootd(ctx, s.bin, filepath.Join(r.dir, "root"), s.name, args)
+	if err != nil {
 		return err
 	}
 	planet, err := r.planet()
@@ -184,14 +187,23 @@ func (r *mixRun) setUp(ctx context.Context, m mix, s subject) (err error) {
 		return err
 	}
 	p := &population{root: root.Address, identities: syntheticDevices(id.Key, r.result.Devices)}
-	if m.network {
-		p.networks = (len(p.identities) + networkSize - 1) / networkSize
+	switch {
+	case m.network && s.isOther:
+		p.networks = max(1, len(p.identities)/otherNetworkSize)
+	case m.network:
+		p.networks = max(1, len(p.identities)/networkSize)
 	}
 	if err := r.populate(ctx, p, s); err != nil {
 		return err
 	}
 	r.fleet, err = newFleet(p, key, planet, r.server().at)
-	return err
+	if err != nil {
+		return err
+	}
+	if s.isOther {
+		r.fleet.isCached, r.fleet.window = r.c.zeroTier, smallWindow
+	}
+	return nil
 }
 
 func (l *lab) planet() (*vl1.World, error) {
@@ -213,7 +225,8 @@ func (r *mixRun) populate(ctx context.Context, p *population, s subject) (err er
 		}
 		return pin(r.c.cores[1])
 	}
-	if r.empty, err = resident(r.server().proc.PID()); err != nil {
+	r.empty, err = resident(r.server().proc.PID())
+	if err != nil {
 		return err
 	}
 	if err := pin(r.c.cores[1]); err != nil {
@@ -264,7 +277,8 @@ func (r *mixRun) measure(ctx context.Context, d time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if result.Memory, err = resident(pid); err != nil {
+	result.Memory, err = resident(pid)
+	if err != nil {
 		return err
 	}
 	result.Cores = float64(after-before) / float64(d)
