@@ -356,10 +356,12 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 		e.printf("  2. Change nothing on devices that orbit the moon. rootd contacts %s when it starts.\n",
 			plural(from.peers.Count, "device", "devices"))
 	case from.foreignPlanet() != "":
-		e.printStep(2, "Your devices use other roots. To leave them as they are:", e.commandLine("upstream set "+shellWord(from.foreignPlanet())))
+		e.printStep(2, "Your devices use other roots. To leave them as they are:",
+			e.commandLine("upstream set "+shellWord(from.foreignPlanet())))
 		e.printf("     Or install this root's planet file on each, with the script of rootctl planet install.\n")
 	case running:
-		e.printStep(2, fmt.Sprintf("Add a device. It must reach TCP port %d of this machine:", e.webPort()), e.commandLine("network invite home"))
+		e.printStep(2, fmt.Sprintf("Add a device. It must reach TCP port %d of this machine:", e.webPort()),
+			e.commandLine("network invite home"))
 	default:
 		e.printStep(2, "Create a network, and add a device:", e.commandLine("network create home"), e.commandLine("network invite home"))
 	}
@@ -367,7 +369,8 @@ func (e *env) printNext(d *datadir.Dir, from *oldRoot, given, running bool, reco
 		e.printf("     rootd takes over %s with the same IDs and addresses.\n", plural(len(from.networks), "network", "networks"))
 	}
 	if recoveryKey != "" {
-		e.printStep(3, "Move "+recoveryKey+" off this machine: a restore needs it. Then check your copy:", e.commandLine("backup confirm-key"))
+		e.printStep(3, "Move "+recoveryKey+" off this machine: a restore needs it. Then check your copy:",
+			e.commandLine("backup confirm-key"))
 	} else if d.SigningKey != nil && d.Created {
 		e.printf("  3. Keep offline copies of identity.secret, planet.key and ca.key. If you lose this machine without them,\n" +
 			"     you must set up every device again.\n")

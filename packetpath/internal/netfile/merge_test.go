@@ -89,7 +89,10 @@ func TestMergeAndPrune(t *testing.T) {
 		{"a device without the key authorized stays in", authorized, laptop, "", ""},
 		{"a note is left out", authorized + "note = 'desk'", authorized, "", "change device note="},
 		{"an owner is never pruned", authorized + "owner = 'ann'", authorized, "", ""},
-		{"a device is blocked", authorized, laptop + "authorized = false", "change device authorized=false", "change device authorized=false"},
+		{
+			"a device is blocked", authorized, laptop + "authorized = false",
+			"change device authorized=false", "change device authorized=false",
+		},
 		{"a new device gets no access by itself", "", laptop, "add device prepared=true", "add device prepared=true"},
 		{"a blocked device is not prepared again", laptop + "authorized = false", laptop + "prepared = true", "", ""},
 		{"the rules are left out", "rules = 'drop;'", "", "", "error: the file has no rules, so pruning would open the network"},
