@@ -163,6 +163,10 @@ func (p *predictor) run(ctx context.Context, w *worker) {
 		case m := <-p.messages:
 			w.begin()
 			p.handle(&m)
+			for range min(len(p.messages), batchSize) { // each new pair causes two, and a select costs more than most of them
+				next := <-p.messages
+				p.handle(&next)
+			}
 		case a := <-p.answers:
 			w.begin()
 			p.answered(&a)
