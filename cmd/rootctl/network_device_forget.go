@@ -18,7 +18,8 @@ func newDeviceForget(e *env) *cobra.Command {
 		Short: "Remove devices from a network, with their names and addresses",
 		Long: "forget deauthorizes devices and deletes all their data. A device that still tries to join is treated like a new one.\n\n" +
 			"Name the devices, or select them with the filters of list. With filters, forget shows the devices and asks first. " +
-			"--offline-for counts only the time in which the cluster was running, and leaves out devices that have never connected.",
+			"--offline-for counts only the time in which the cluster was running, and leaves out devices that have never connected.\n\n" +
+			"Forgetting a blocked device ends its block, so filters leave out blocked devices unless you give --state blocked.",
 		Example: "  rootctl network device forget home 8a1b2c3d4e\n  rootctl network device forget home --offline-for 90d --dry-run\n" +
 			"  rootctl network device forget home --offline-for 90d",
 		ValidArgsFunction: e.completeDevices(),
@@ -53,6 +54,11 @@ func (e *env) confirmSelection(ctx context.Context, n *admin.Network, filter *de
 	if err != nil {
 		return nil, err
 	}
+	shown, spared := filter.withoutBlocked(shown)
+	if spared > 0 {
+		e.note("left out %s, because forgetting a device ends its block; --state blocked selects them",
+			plural(spared, "blocked device", "blocked devices"))
+	}
 	for i := range shown {
 		addresses = append(addresses, shown[i].Address.String())
 	}
@@ -67,13 +73,20 @@ func (e *env) confirmSelection(ctx context.Context, n *admin.Network, filter *de
 	if err := e.confirm("Forget " + plural(len(shown), "device", "devices") + "?"); err != nil {
 		return nil, err
 	}
-	// A device may have come back while the prompt was waiting.
+	// A device may have come back, or been blocked, while the prompt was waiting.
 	current, err := e.selectKnownDevices(ctx, n, filter)
+	current, _ = filter.withoutBlocked(current)
 	stillSelected := map[string]bool{}
 	for i := range current {
 		stillSelected[current[i].Address.String()] = true
 	}
 	return slices.DeleteFunc(addresses, func(a string) bool { return !stillSelected[a] }), err
+}
+
+// withoutBlocked removes the blocked devices from a selection to forget, unless the filter names them. It also returns their number.
+func (o *deviceFilter) withoutBlocked(selected []admin.Device) (rest []admin.Device, spared int) {
+	rest = slices.DeleteFunc(selected, func(d admin.Device) bool { return o.SparesBlocked() && d.State() == admin.DeviceBlocked })
+	return rest, len(selected) - len(rest)
 }
 
 // selectKnownDevices is [env.selectDevices], but fails if the selection depends on a member that does not answer.

@@ -222,3 +222,7 @@ func appendSortValue(key, value []byte, descending bool) []byte {
 	}
 	return key
 }
+
+// SparesBlocked reports whether forgetting the devices of the search must leave out the blocked ones. Forgetting a device ends its block,
+// so the search has to name that state.
+func (q *DeviceSearch) SparesBlocked() bool { return q.State != DeviceBlocked }
