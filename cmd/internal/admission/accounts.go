@@ -110,7 +110,7 @@ func (a *Service) Resume(cookie *Person) *Person {
 // LogOut ends all logins of a person, in every browser and at every member.
 func (a *Service) LogOut(ctx context.Context, who *Person) error {
 	if !isFinalized(a.state()) {
-		return nil
+		return logoutNeedsFinalize("take away your role with rootctl sign-in console")
 	}
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: "log out"})
 	return a.records.Edit(ctx, "log out", func(tx *records.Tx) error {

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/transport/admin"
@@ -36,10 +37,18 @@ func (a *Service) ResumeToken(login *TokenLogin) *records.APIToken {
 	return token
 }
 
-// LogOutToken ends all logins of a token, in every browser and at every member. The token stays valid.
+// logoutNeedsFinalize is the error of a logout that the log cannot store. remedy is what ends the other logins at once.
+func logoutNeedsFinalize(remedy string) error {
+	text := "This browser is logged out, but your other logins still work, because the upgrade of the servers is not finalized. " +
+		"To end them, an operator must run rootctl upgrade finalize before you log in and out again, or " + remedy + "."
+	return &Rejection{Status: http.StatusConflict, Text: text}
+}
+
+// LogOutToken ends all logins of a token, in every browser and at every member. The token stays valid. Below feature level 6,
+// the log cannot store that, and the error is a [Rejection] that tells the user what to do.
 func (a *Service) LogOutToken(ctx context.Context, token *records.APIToken) error {
 	if a.state().Feature() < logoutsLevel {
-		return nil
+		return logoutNeedsFinalize("revoke the token with rootctl api-token revoke " + token.Name)
 	}
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: token.Credential().Author(), What: "log out"})
 	return a.records.EditIfNeeded(ctx, "log out", func(tx *records.Tx) error {

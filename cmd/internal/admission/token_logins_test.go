@@ -1,6 +1,8 @@
 package admission
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +22,12 @@ func TestEndsOfALoginByToken(t *testing.T) {
 		return made.Token
 	}
 	logOut := func(r *rig, login *TokenLogin) { r.must(r.LogOutToken(r.tb.Context(), r.ResumeToken(login))) }
+	failToLogOut := func(r *rig, login *TokenLogin) {
+		why, ok := errors.AsType[*Rejection](r.LogOutToken(r.tb.Context(), r.ResumeToken(login)))
+		if !ok || !strings.Contains(why.Text, "rootctl upgrade finalize") || !strings.Contains(why.Text, "rootctl api-token revoke ann") {
+			r.tb.Errorf("the logout does not say how to end the other logins: %v", why)
+		}
+	}
 	for _, c := range []struct {
 		name                 string
 		level                int
@@ -31,7 +39,7 @@ func TestEndsOfALoginByToken(t *testing.T) {
 		{"replaced under its name", logoutsLevel, func(r *rig, _ *TokenLogin) { revoke(r); create(r) }, false, false},
 		{"expired", logoutsLevel, func(*rig, *TokenLogin) { time.Sleep(time.Hour + time.Second) }, false, false},
 		{"logged out", logoutsLevel, logOut, false, true},
-		{"logged out before the upgrade is finalized", logoutsLevel - 1, logOut, true, true},
+		{"logged out before the upgrade is finalized", logoutsLevel - 1, failToLogOut, true, true},
 		{"from before a restore", logoutsLevel, func(_ *rig, login *TokenLogin) { login.Epoch = "other" }, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -2,10 +2,12 @@ package portal
 
 import (
 	"encoding/json"
+	"errors"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 )
@@ -114,8 +116,12 @@ func (p *Portal) logOut(w http.ResponseWriter, r *http.Request, kind cookie, use
 	p.dropCookie(w, kind)
 	if err := endAll(); err != nil {
 		p.o.Logger.Warn("a login was not ended", "name", user, "error", err)
-		p.showFailure(w, reject(http.StatusServiceUnavailable, "This browser is logged out, but the servers cannot end your other logins "+
-			"at the moment. Log in and out again in a minute."))
+		why, explained := errors.AsType[*admission.Rejection](err)
+		if !explained {
+			why = reject(http.StatusServiceUnavailable, "This browser is logged out, but the servers cannot end your other logins "+
+				"at the moment. Log in and out again in a minute.")
+		}
+		p.showFailure(w, why)
 		return
 	}
 	http.Redirect(w, r, "/", http.StatusSeeOther)
