@@ -76,6 +76,7 @@ func serveHostileText(t *testing.T) string {
 				out.Encode(answer(r.Answer))
 				return
 			}
+			out.Encode(map[string]any{"network": answer(reflect.TypeFor[admin.Network]())})
 			out.Encode(map[string]any{"device": answer(reflect.TypeFor[admin.Device]()), "peer": answer(reflect.TypeFor[admin.Peer]())})
 			out.Encode(map[string]any{"end": struct{}{}})
 		})

@@ -3,17 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -59,46 +55,27 @@ func newNetworkCreate(e *env) *cobra.Command {
 }
 
 func networkCreate(ctx context.Context, e *env, name string, o *networkCreateOptions) error {
-	var id vl2.NetworkID
-	if o.id != "" {
-		var err error
-		if id, err = vl2.ParseNetworkID(o.id); err != nil {
-			return &userError{err: err, usage: true}
-		}
+	q := &admin.CreateCommand{Name: name, Subnet: o.subnet, Public: o.public}
+	_, err := admin.NewNetwork(name, o.subnet, o.public, nil)
+	switch {
+	case err != nil:
+	case o.id != "":
+		q.ID, err = vl2.ParseNetworkID(o.id)
+	case o.controller != "":
+		q.Controller, err = vl1.ParseAddress(o.controller)
 	}
-	all, err := e.rootd().Networks(ctx)
 	if err != nil {
-		return err
-	}
-	if o.controller != "" {
-		a, err := vl1.ParseAddress(o.controller)
-		if err != nil {
-			return &userError{err: err, usage: true}
-		}
-		for id == 0 || slices.ContainsFunc(all, func(n admin.Network) bool { return n.ID == id }) {
-			id = vl2.MakeNetworkID(a, 1+rand.Uint32N(1<<24-1))
-		}
-	}
-	c, err := admin.NewNetwork(name, o.subnet, o.public, all)
-	if wrong, ok := errors.AsType[*admin.Error](err); ok && wrong.Status == http.StatusBadRequest {
 		return &userError{err: err, usage: true}
 	}
+	result, err := e.runNetworkCommand(ctx, &admin.NetworkCommand{Create: q}, func(r *admin.CommandResult) {
+		e.printf("would create network %s: devices get addresses from %s\n", name, orDash(subnets(r.Preview.After)))
+	})
 	if err != nil {
 		return err
 	}
-	c.ID = id
-	show := func(p *admin.ChangePreview) {
-		e.printf("would create network %s: devices get addresses from %s\n", name, orDash(subnets(p.After)))
-	}
-	if err := e.review(ctx, &admin.Proposal{Create: c}, show); err != nil {
-		return err
-	}
-	n, err := e.rootd().CreateNetwork(ctx, c)
-	if err == nil {
-		e.printWarnings(n.Warnings)
-	}
-	return e.print(n, err, func() {
-		e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(c.Routes, ", ")))
+	n := result.After
+	return e.print(n, nil, func() {
+		e.printf("created network %s: %s, devices get addresses from %s\n", n.ID, name, orDash(joined(n.Routes, ", ")))
 		e.note("next: rootctl network invite %[2]s; or on a device with the planet, zerotier-cli join %[1]s", n.ID, name)
 	})
 }
@@ -109,57 +86,18 @@ func (e *env) findNetwork(ctx context.Context, text string) (*admin.Network, err
 	if err != nil {
 		return nil, err
 	}
-	return chooseNetwork(all, text)
+	return admin.MatchNetwork(all, text)
 }
 
-// chooseNetwork refuses a text that fits several networks. Others can choose the name of a network, so an exact name does not go first.
-func chooseNetwork(all []admin.Network, text string) (*admin.Network, error) {
-	var fitting, byPrefix []*admin.Network
-	for i := 0; i < len(all) && text != ""; i++ {
-		n := &all[i]
-		id := n.ID.String()
-		if id == strings.ToLower(text) {
-			return n, nil
+// lookingUp looks up the network in the first argument together with one of its parts, and passes the result to run.
+func (e *env) lookingUp(part string, run func(*admin.FoundNetwork) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		found, err := e.rootd().LookUpNetwork(cmd.Context(), &admin.NetworkLookup{Network: args[0], With: part})
+		if err != nil {
+			return err
 		}
-		if strings.EqualFold(n.Name, text) {
-			fitting = append(fitting, n)
-		}
-		if strings.HasPrefix(id, strings.ToLower(text)) {
-			byPrefix = append(byPrefix, n)
-		}
+		return run(found)
 	}
-	if len(byPrefix) == 1 && !slices.Contains(fitting, byPrefix[0]) { // the prefix of several IDs names none of them
-		fitting = append(fitting, byPrefix[0])
-	}
-	switch {
-	case len(fitting) == 1:
-		return fitting[0], nil
-	case len(fitting) > 1:
-		titles := make([]string, len(fitting))
-		for i, n := range fitting {
-			titles[i] = fmt.Sprintf("%s (%s)", n.ID, orDash(n.Name))
-		}
-		return nil, &userError{
-			what: fmt.Sprintf("%s fits %d networks: %s", text, len(titles), strings.Join(titles, ", ")),
-			hint: "write the whole ID; to rename one: rootctl network set ID --name NAME",
-		}
-	case len(byPrefix) == 0:
-		return nil, &userError{what: "there is no network " + text, hint: networkHint(all, text)}
-	}
-	return nil, &userError{what: fmt.Sprintf("%s is the beginning of %d network IDs", text, len(byPrefix)), hint: "write the name or the whole ID"}
-}
-
-// networkHint returns the hint for a text that names no network.
-func networkHint(all []admin.Network, text string) string {
-	const list = "rootctl network list shows them"
-	names := make([]string, len(all))
-	for i := range all {
-		names[i] = all[i].Name
-	}
-	if similar := input.SimilarName(text, names); similar != "" {
-		return "did you mean " + similar + "? " + list
-	}
-	return list
 }
 
 // inNetwork looks up the network in the first argument and passes it to run.
@@ -202,9 +140,13 @@ func newNetworkList(e *env) *cobra.Command {
 		Short:   "List the networks",
 		Example: "  rootctl network list\n  rootctl network list -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := e.rootd().Networks(cmd.Context())
-			return e.print(all, err, func() {
-				defer e.noteUnfinished(cmd.Context())
+			list, err := e.rootd().ListNetworks(cmd.Context())
+			if err != nil {
+				return err
+			}
+			all := list.Networks
+			return e.print(all, nil, func() {
+				defer e.noteUnfinished(list.Notices)
 				if len(all) == 0 {
 					e.note("no networks: rootctl network create NAME makes one")
 					return
@@ -218,11 +160,9 @@ func newNetworkList(e *env) *cobra.Command {
 }
 
 // noteUnfinished names work that has not ended, such as a failing takeover, because networks may be missing for that reason.
-func (e *env) noteUnfinished(ctx context.Context) {
-	if members, err := e.rootd().Members(ctx); err == nil { // the list is useful without it
-		for _, text := range members.Notices {
-			e.note("! %s", text)
-		}
+func (e *env) noteUnfinished(notices []string) {
+	for _, text := range notices {
+		e.note("! %s", text)
 	}
 }
 
@@ -250,16 +190,14 @@ func newNetworkShow(e *env) *cobra.Command {
 		Short:             "Show the settings of a network",
 		Example:           "  rootctl network show home\n  rootctl network show home -o json",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			n, err := e.findNetwork(cmd.Context(), args[0])
-			return e.print(n, err, func() {
-				e.showNetwork(n)
-				flaws, _ := e.rootd().NetworkFlaws(cmd.Context(), n.ID) // an older rootd does not check networks
-				for _, f := range flaws {
+		RunE: e.lookingUp(admin.WithFlaws, func(found *admin.FoundNetwork) error {
+			return e.print(found.Network, nil, func() {
+				e.showNetwork(found.Network)
+				for _, f := range found.Flaws {
 					e.printf("! %s\n", f.Text)
 				}
 			})
-		},
+		}),
 	}
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -23,26 +22,36 @@ func newDeviceForget(e *env) *cobra.Command {
 		Example: "  rootctl network device forget home 8a1b2c3d4e\n  rootctl network device forget home --offline-for 90d --dry-run\n" +
 			"  rootctl network device forget home --offline-for 90d",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) (err error) {
-			names := args[1:]
+		RunE: func(cmd *cobra.Command, args []string) error {
+			network, names := args[0], args[1:]
 			switch hasFilter := len(filter.given()) > 0; {
 			case hasFilter && len(names) > 0:
 				return usageError("name devices or give filters, not both")
 			case hasFilter:
-				if names, err = e.confirmSelection(cmd.Context(), n, &filter); err != nil {
-					return err
-				}
+				return e.forgetSelection(cmd.Context(), network, &filter)
 			case len(names) == 0:
 				return usageError("DEVICE is missing")
 			}
-			if len(names) == 0 {
-				return e.print([]admin.Device{}, nil, func() { e.printf("no device matches; nothing was forgotten\n") })
-			}
-			return e.forgetDevices(cmd.Context(), n, names)
-		}),
+			return e.forgetDevices(cmd.Context(), network, names)
+		},
 	}
 	filter.addFlags(c)
 	return c
+}
+
+func (e *env) forgetSelection(ctx context.Context, network string, filter *deviceFilter) error {
+	n, err := e.findNetwork(ctx, network)
+	if err != nil {
+		return err
+	}
+	addresses, err := e.confirmSelection(ctx, n, filter)
+	if err != nil {
+		return err
+	}
+	if len(addresses) == 0 {
+		return e.print([]admin.Device{}, nil, func() { e.printf("no device matches; nothing was forgotten\n") })
+	}
+	return e.forgetDevices(ctx, n.ID.String(), addresses)
 }
 
 // confirmSelection returns the addresses of the devices that a filter selects, once the operator has agreed to forget them.
@@ -101,12 +110,13 @@ func (e *env) selectKnownDevices(ctx context.Context, n *admin.Network, filter *
 	return devices, err
 }
 
-func (e *env) forgetDevices(ctx context.Context, n *admin.Network, names []string) error {
-	before, _, err := e.changeDevices(ctx, n.ID.String(), manyDevices(names), admin.DeviceChange{Forget: true})
+func (e *env) forgetDevices(ctx context.Context, network string, names []string) error {
+	result, err := e.changeDevices(ctx, network, &admin.DevicesCommand{Names: names, Lists: true, Forget: true})
 	if err != nil {
 		return err
 	}
-	gone := slices.SortedFunc(maps.Values(before), func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
+	n, gone := result.Before, result.DevicesBefore
+	slices.SortFunc(gone, func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
 	if n.Public {
 		e.note("warning: network %s is public, so it keeps nobody out: a device that still runs is back within a minute", nameOf(n))
 	}

@@ -14,7 +14,8 @@ type rootdWithOldDevices struct{ recordingRootd }
 
 func (*rootdWithOldDevices) Devices(_ context.Context, _ vl2.NetworkID, _ string, yield func(*admin.Device) error) error {
 	const week = 7 * 24 * 3600
-	if err := yield(&admin.Device{Address: 0xaa00000001, OfflineSeconds: week, DeviceSettings: admin.DeviceSettings{Authorized: true}}); err != nil {
+	authorized := admin.DeviceSettings{Authorized: true}
+	if err := yield(&admin.Device{Address: 0xaa00000001, OfflineSeconds: week, DeviceSettings: authorized}); err != nil {
 		return err
 	}
 	return yield(&admin.Device{Address: 0xbb00000002, OfflineSeconds: week})

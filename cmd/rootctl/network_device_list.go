@@ -71,9 +71,14 @@ func (o *deviceFilter) check(n *admin.Network) error {
 	return nil
 }
 
-// selectDevices returns the devices of a network that a filter selects, in its order or else by address.
+// selectDevices returns the devices of a network that a filter selects.
 func (e *env) selectDevices(ctx context.Context, n *admin.Network, o *deviceFilter) ([]admin.Device, error) {
-	devices, err := e.devices(ctx, n, "")
+	devices, err := e.devices(ctx, n)
+	return o.apply(n, devices), err
+}
+
+// apply removes the devices that the filter does not select, and sorts the rest if it has an order.
+func (o *deviceFilter) apply(n *admin.Network, devices []admin.Device) []admin.Device {
 	selects := o.Filter(n)
 	devices = slices.DeleteFunc(devices, func(d admin.Device) bool { return !selects(&d) })
 	if o.Sort != "" {
@@ -83,7 +88,7 @@ func (e *env) selectDevices(ctx context.Context, n *admin.Network, o *deviceFilt
 		}
 		slices.SortFunc(devices, func(a, b admin.Device) int { return bytes.Compare(keys[a.Address], keys[b.Address]) })
 	}
-	return devices, err
+	return devices
 }
 
 func anyMaybeOnline(devices []admin.Device) bool {
@@ -103,7 +108,11 @@ func newDeviceList(e *env) *cobra.Command {
 			"With -o csv, it writes a table for spreadsheets, which import reads.",
 		Annotations:       map[string]string{csvAnnotation: ""},
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			n, devices, err := e.rootd().LookUpDevices(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
 			if err := filter.check(n); err != nil {
 				return err
 			}
@@ -113,11 +122,11 @@ func newDeviceList(e *env) *cobra.Command {
 			case watch:
 				return watchDevices(cmd.Context(), e, n, &filter)
 			}
-			devices, err := e.selectDevices(cmd.Context(), n, &filter)
-			if e.output == "csv" && err == nil {
+			devices = filter.apply(n, devices)
+			if e.output == "csv" {
 				return e.printDeviceTable(n, devices)
 			}
-			return e.print(devices, err, func() {
+			return e.print(devices, nil, func() {
 				switch {
 				case len(devices) > 0:
 					e.printDeviceList(n, devices)
@@ -127,7 +136,7 @@ func newDeviceList(e *env) *cobra.Command {
 					e.note("no devices: on a device, run  zerotier-cli join %s", n.ID)
 				}
 			})
-		}),
+		},
 	}
 	filter.addFlags(c)
 	c.Flags().StringVar(&filter.Sort, "sort", "", "sort by "+strings.Join(admin.DeviceOrders(), ", ")+"; --sort=-name reverses the order")

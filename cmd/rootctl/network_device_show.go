@@ -2,7 +2,7 @@ package main
 
 import (
 	"cmp"
-	"fmt"
+	"context"
 
 	"github.com/spf13/cobra"
 
@@ -21,8 +21,8 @@ func newDeviceShow(e *env) *cobra.Command {
 		Short:             "Show a device, and what has granted its access and its tags",
 		Example:           "  rootctl network device show home laptop",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			d, err := e.knownDevice(cmd, n, args[1])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			n, d, err := e.knownDevice(cmd.Context(), args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -43,24 +43,17 @@ func newDeviceShow(e *env) *cobra.Command {
 					row(r.Right, r.Why, until)
 				}
 			})
-		}),
+		},
 	}
 }
 
-// knownDevice returns a device that the network has, with its grants.
-func (e *env) knownDevice(cmd *cobra.Command, n *admin.Network, name string) (*admin.Device, error) {
-	addresses, err := e.findDevices(cmd.Context(), n, oneDevice(name))
+// knownDevice returns a network and a device that it has, with its grants.
+func (e *env) knownDevice(ctx context.Context, network, device string) (*admin.Network, *admin.Device, error) {
+	found, err := e.rootd().LookUpNetwork(ctx, &admin.NetworkLookup{Network: network, With: admin.WithDevice, Device: device})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	found, err := e.devices(cmd.Context(), n, addresses[0].String())
-	if err == nil && len(found) == 0 {
-		err = &userError{what: fmt.Sprintf("network %s has no device %s", nameOf(n), addresses[0]), hint: "rootctl network device list shows them"}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &found[0], nil
+	return found.Network, found.Device, nil
 }
 
 func newDeviceGive(e *env) *cobra.Command {
@@ -72,8 +65,8 @@ func newDeviceGive(e *env) *cobra.Command {
 			"The new owner can sign the device in, also if it was blocked with the former one.",
 		Example:           "  rootctl network device give office laptop ben@example.net",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			d, err := e.knownDevice(cmd, n, args[1])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			n, d, err := e.knownDevice(cmd.Context(), args[0], args[1])
 			if err != nil {
 				return err
 			}
@@ -84,7 +77,7 @@ func newDeviceGive(e *env) *cobra.Command {
 					e.printf("%s would belong to %s.\nNothing was changed (--dry-run).\n", d.Address, cmp.Or(given.Owner, "nobody"))
 				})
 			}
-			if d, err = e.knownDevice(cmd, n, d.Address.String()); err != nil {
+			if _, d, err = e.knownDevice(cmd.Context(), n.ID.String(), d.Address.String()); err != nil {
 				return err
 			}
 			return e.printDevices([]admin.Device{*d}, func(d *admin.Device) string {
@@ -94,7 +87,7 @@ func newDeviceGive(e *env) *cobra.Command {
 				}
 				return text
 			})
-		}),
+		},
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "check everything; change nothing")
 	return c

@@ -74,8 +74,7 @@ func (e *env) printWarnings(all []string) {
 // review comes before a change. With --dry-run it prints the result with show, and returns [errDryRun]. A script gets its warnings from
 // the answer to the change, which saves a request.
 func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.ChangePreview)) error {
-	answerLacksWarnings := p.Devices != nil && slices.ContainsFunc(p.Devices.Devices, func(c admin.DeviceChange) bool { return c.Forget })
-	if !e.change.dryRun && !e.asks() && !answerLacksWarnings {
+	if !e.change.dryRun && !e.asks() {
 		return nil
 	}
 	preview, err := e.rootd().PreviewChange(ctx, p)
@@ -87,7 +86,61 @@ func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.Ch
 	case !e.change.dryRun:
 		return e.confirmEffects(preview.Effects)
 	}
-	if err := e.print(preview, nil, func() { show(preview) }); err != nil {
+	return e.endDryRun(preview, func() { show(preview) })
+}
+
+// runNetworkCommand makes a change in one request, and prints its warnings. If the operator must confirm it first, that takes a second
+// request. With --dry-run it prints the result with show, and returns [errDryRun].
+func (e *env) runNetworkCommand(
+	ctx context.Context, q *admin.NetworkCommand, show func(*admin.CommandResult),
+) (*admin.CommandResult, error) {
+	q.DryRun, q.Hold = e.change.dryRun, e.asks()
+	r, err := e.rootd().RunNetworkCommand(ctx, q)
+	if err != nil {
+		return nil, orUsageError(err)
+	}
+	if q.Change != nil {
+		e.change.hint = replacementHint(r.Before, q.Change)
+	}
+	if q.DryRun {
+		return nil, e.endDryRun(r.Preview, func() { show(r) })
+	}
+	if r.Held {
+		if err := e.confirmEffects(r.Preview.Effects); err != nil {
+			return nil, err
+		}
+		if r, err = e.rootd().RunNetworkCommand(ctx, q.Confirmed(r)); err != nil {
+			return nil, err
+		}
+	}
+	e.printWarnings(warningsOf(r))
+	return r, nil
+}
+
+// orUsageError marks the error for a tag or a capability that the network does not have.
+func orUsageError(err error) error {
+	if admin.IsUnknownItem(err) {
+		return &userError{err: err, usage: true}
+	}
+	return err
+}
+
+func warningsOf(r *admin.CommandResult) (all []string) {
+	if r.Preview != nil {
+		all = admin.Warnings(r.Preview.Effects)
+	}
+	if r.After != nil {
+		all = append(all, r.After.Warnings...)
+	}
+	for i := range r.Devices {
+		all = append(all, r.Devices[i].Warnings...)
+	}
+	return all
+}
+
+// endDryRun prints a preview with show, and returns [errDryRun].
+func (e *env) endDryRun(preview *admin.ChangePreview, show func()) error {
+	if err := e.print(preview, nil, show); err != nil {
 		return err
 	}
 	e.printWarnings(admin.Warnings(preview.Effects))
@@ -174,15 +227,16 @@ func networkDetails(n *admin.Network) (lines []string) {
 }
 
 // printDevicesPreview prints what a change would make of each device.
-func (e *env) printDevicesPreview(changes []admin.DeviceChange, before map[vl1.Address]admin.Device, p *admin.ChangePreview) {
+func (e *env) printDevicesPreview(r *admin.CommandResult) {
+	p := r.Preview
 	after := map[vl1.Address]*admin.Device{}
 	for i := range p.Devices {
 		after[p.Devices[i].Address] = &p.Devices[i]
 	}
-	for i := range changes {
-		was, from, to := before[changes[i].Address], "unknown", "forgotten"
+	for i := range r.DevicesBefore {
+		was, from, to := &r.DevicesBefore[i], "unknown", "forgotten"
 		if !was.Created.IsZero() {
-			from = deviceSummary(p.Before, &was)
+			from = deviceSummary(p.Before, was)
 		}
 		if d := after[was.Address]; d != nil {
 			to = deviceSummary(p.After, d)

@@ -25,12 +25,11 @@ func newNetworkExport(e *env) *cobra.Command {
 			"Devices that wait for authorization are left out.",
 		Example:           "  rootctl network export home > home.toml",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) error {
-			exported, err := e.rootd().ExportNetwork(cmd.Context(), n.ID)
-			if err != nil || e.output == "json" {
-				return e.print(exported, err, nil)
+		RunE: e.lookingUp(admin.WithFile, func(found *admin.FoundNetwork) error {
+			if e.output == "json" {
+				return e.print(found.File, nil, nil)
 			}
-			_, err = io.WriteString(e.stdout, exported.File) // half a file would prune the other half
+			_, err := io.WriteString(e.stdout, found.File.File) // half a file would prune the other half
 			return err
 		}),
 	}

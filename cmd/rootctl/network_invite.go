@@ -50,29 +50,26 @@ func newNetworkInvite(e *env) *cobra.Command {
 			"  rootctl network invite home --gateway 192.168.7.0/24\n" +
 			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) (err error) {
-			if q.Tags, err = admin.ReadAll(admin.SplitTags(tags...), n.ParseTag); err != nil {
-				return usageError("--tag: %v", err)
-			}
-			if q.Capabilities, err = admin.ReadAll(admin.SplitWords(capabilities...), n.ParseCapability); err != nil {
-				return usageError("--capability: %v", err)
-			}
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if q.GatewayTo, err = readItems("gateway", ranges, admin.SplitWords, admin.ParseRange); err != nil {
 				return err
 			}
-			if q.Network = n.ID; q.Uses < 1 {
+			if q.Uses < 1 {
 				return usageError("--uses must be 1 or more")
 			}
 			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
 				return err
 			}
 			q.Owner = admin.ParseOwner(q.Owner)
-			made, err := e.rootd().Invite(cmd.Context(), &q)
-			if err == nil {
-				err = checkTerms(&q.InvitationTerms, made)
+			named := admin.NamedItems{Tags: admin.SplitTags(tags...), Capabilities: admin.SplitWords(capabilities...)}
+			invite := &admin.InviteCommand{InvitationRequest: q, Named: named}
+			result, err := e.rootd().RunNetworkCommand(cmd.Context(), &admin.NetworkCommand{Network: args[0], DryRun: q.DryRun, Invite: invite})
+			if err != nil {
+				return orUsageError(err)
 			}
-			return e.print(made, err, func() { e.printInvitation(n, made) })
-		}),
+			made := result.Invitation
+			return e.print(made, checkTerms(&q.InvitationTerms, made), func() { e.printInvitation(result.Before, made) })
+		},
 	}
 	f := c.Flags()
 	f.IntVar(&q.Uses, "uses", 1, "how many devices it lets in")
@@ -166,9 +163,9 @@ func newNetworkInvitation(e *env) *cobra.Command {
 		Short:             "List the invitations to a network",
 		Example:           "  rootctl network invitation list home",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) error {
-			all, err := e.rootd().Invitations(cmd.Context(), n.ID)
-			return e.print(all, err, func() {
+		RunE: e.lookingUp(admin.WithInvitations, func(found *admin.FoundNetwork) error {
+			n, all := found.Network, found.Invitations
+			return e.print(all, nil, func() {
 				if len(all) == 0 {
 					e.note("no invitations: rootctl network invite %s makes one", nameOf(n))
 					return
@@ -193,10 +190,14 @@ func newInvitationRevoke(e *env) *cobra.Command {
 		Short:             "Revoke an invitation; the devices that have used it stay, unless you add --cascade",
 		Example:           "  rootctl network invitation revoke home 3f9a1c07be",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			q := &admin.InvitationName{Network: n.ID, ID: args[1], DryRun: dryRun, Cascade: cascade}
-			v, err := e.rootd().RevokeInvitation(cmd.Context(), q)
-			err = e.print(v, err, func() {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			q := &admin.NetworkCommand{Network: args[0], DryRun: dryRun, Revoke: &admin.RevokeCommand{Invitation: args[1], Cascade: cascade}}
+			result, err := e.rootd().RunNetworkCommand(cmd.Context(), q)
+			if err != nil {
+				return err
+			}
+			v := result.Revoked
+			err = e.print(v, nil, func() {
 				e.printf("invitation %s is %s; it has authorized %s: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
 				if v.Cascade != nil {
 					e.printf("what it has given ends for %s\n", plural(v.Cascade.Ended, "device", "devices"))
@@ -209,7 +210,7 @@ func newInvitationRevoke(e *env) *cobra.Command {
 				return err
 			}
 			return checkCascade(v)
-		}),
+		},
 	}
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the invitation; change nothing")
 	c.Flags().BoolVar(&cascade, "cascade", false, "also end the access and the tags that it has given to devices")

@@ -147,30 +147,19 @@ func (o *deviceItemOptions) flags(f *pflag.FlagSet) {
 	o.capabilities.flags(f, "capability", "add a capability", "remove a capability")
 }
 
-// apply adds the flags that were given to the change of a device in network n.
-func (o *deviceItemOptions) apply(n *admin.Network, c *admin.DeviceChange) error {
-	var add, remove admin.DeviceItems
+// apply adds the flags that were given to the change of devices.
+func (o *deviceItemOptions) apply(c *admin.DevicesCommand) error {
+	asTyped := func(text string) (string, error) { return text, nil }
 	var errAdd, errRemove error
-	add.Tags, errAdd = readItems("add-tag", o.tags.add, admin.SplitTags, n.ParseTag)
-	remove.Tags, errRemove = readItems("remove-tag", o.tags.remove, admin.SplitWords, func(name string) (admin.DeviceTag, error) {
+	c.Add.Tags, errAdd = readItems("add-tag", o.tags.add, admin.SplitTags, asTyped)
+	c.Remove.Tags, errRemove = readItems("remove-tag", o.tags.remove, admin.SplitWords, func(name string) (string, error) {
 		if strings.Contains(name, "=") {
-			return admin.DeviceTag{}, errors.New(name + ": write only the name of the tag")
+			return "", errors.New(name + ": write only the name of the tag")
 		}
-		return n.ParseTag(name + "=0")
+		return name + "=0", nil
 	})
-	if err := cmp.Or(errAdd, errRemove,
-		readBoth(&o.addresses, &add.Addresses, &remove.Addresses, admin.SplitWords, admin.ParseIP),
-		readBoth(&o.capabilities, &add.Capabilities, &remove.Capabilities, admin.SplitWords, n.ParseCapability),
-	); err != nil {
-		return err
-	}
-	if len(add.Addresses)+len(add.Tags)+len(add.Capabilities) > 0 {
-		c.Add = &add
-		c.Mark(&c.Add)
-	}
-	if len(remove.Addresses)+len(remove.Tags)+len(remove.Capabilities) > 0 {
-		c.Remove = &remove
-		c.Mark(&c.Remove)
-	}
-	return nil
+	return cmp.Or(errAdd, errRemove,
+		readBoth(&o.addresses, &c.Add.Addresses, &c.Remove.Addresses, admin.SplitWords, admin.ParseIP),
+		readBoth(&o.capabilities, &c.Add.Capabilities, &c.Remove.Capabilities, admin.SplitWords, asTyped),
+	)
 }

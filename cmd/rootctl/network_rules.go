@@ -153,16 +153,10 @@ func (e *env) participant(ctx context.Context, n *admin.Network, name string) (*
 		d, _ := n.ServiceDevice(name, s.Address)
 		return d, nil
 	}
-	a, err := e.findDevices(ctx, n, oneDevice(name))
-	if err != nil {
-		return nil, err
+	_, d, err := e.knownDevice(ctx, n.ID.String(), name)
+	if err == nil && !d.Authorized {
+		what := fmt.Sprintf("device %s is not in network %s", d.Address, orDash(n.Name))
+		return nil, &userError{what: what, hint: "rootctl network device authorize gives it access"}
 	}
-	found, err := e.devices(ctx, n, a[0].String())
-	if err != nil {
-		return nil, err
-	}
-	if len(found) == 0 || !found[0].Authorized {
-		return nil, &userError{what: fmt.Sprintf("device %s is not in network %s", a[0], orDash(n.Name)), hint: "rootctl network device authorize gives it access"}
-	}
-	return &found[0], nil
+	return d, err
 }

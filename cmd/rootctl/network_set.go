@@ -70,28 +70,32 @@ func networkSet(cmd *cobra.Command, e *env, name string, o *networkSetOptions) e
 	if len(c.Set)+len(o.watches.add)+len(o.watches.remove) == 0 {
 		return usageError("name what to change, such as --name or --route")
 	}
-	before, err := e.findNetwork(cmd.Context(), name)
+	if len(o.watches.add)+len(o.watches.remove) > 0 {
+		n, err := e.findNetwork(cmd.Context(), name)
+		if err != nil {
+			return err
+		}
+		if err := addWatches(&o.watches, n, c); err != nil {
+			return err
+		}
+		name = n.ID.String()
+	}
+	show := func(r *admin.CommandResult) { e.printNetworkDiff(r.Preview.Before, r.Preview.After) }
+	result, err := e.runNetworkCommand(cmd.Context(), &admin.NetworkCommand{Network: name, Change: c}, show)
 	if err != nil {
 		return err
 	}
-	if err := addWatches(&o.watches, before, c); err != nil {
-		return err
-	}
-	if cmd.Flags().Changed("route") && len(before.GatewayRoutes)+len(c.GatewayRoutes) > 0 { // an older rootd does not know the setting
-		c.Mark(&c.GatewayRoutes)
-	}
-	c.ID, e.change.hint = before.ID, replacementHint(before, c)
-	after, err := e.sendNetworkChange(cmd.Context(), c)
-	if err == nil && c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
+	before, after := result.Before, result.After
+	if c.Add != nil && len(c.Add.GatewayRoutes) > 0 && len(after.GatewayRoutes) == 0 {
 		return &userError{what: "this rootd is too old for routes through devices, and has ignored them", hint: "upgrade it first"}
 	}
-	if err == nil && len(o.watches.add) > 0 && len(after.Watches) == 0 {
+	if len(o.watches.add) > 0 && len(after.Watches) == 0 {
 		return &userError{what: "this rootd is too old for watches, and has ignored them", hint: "upgrade it first"}
 	}
-	if err == nil && asksForLANOptions(c) && !slices.ContainsFunc(after.GatewayRoutes, hasLANOptions) {
+	if asksForLANOptions(c) && !slices.ContainsFunc(after.GatewayRoutes, hasLANOptions) {
 		return &userError{what: "this rootd is too old for lan, inside and outside, and has ignored them", hint: "upgrade it first"}
 	}
-	return e.print(after, err, func() {
+	return e.print(after, nil, func() {
 		if !e.printNetworkDiff(before, after) {
 			e.printf("nothing changed\n")
 		}
@@ -205,23 +209,23 @@ func newDeviceSet(e *env) *cobra.Command {
 			"  rootctl network device set home laptop phone --owner ann@example.net\n" +
 			"  rootctl network device set home nas --note \"in the basement\" --watch 10m",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			change, err := o.change(n, cmd.Flags().Changed)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change, err := o.change(args[1:], cmd.Flags().Changed)
 			if err != nil {
 				return err
 			}
-			if len(change.Set) == 0 {
+			if len(change.Set) == 0 && change.Add.IsEmpty() && change.Remove.IsEmpty() {
 				return usageError("name what to change, such as --address or --tag")
 			}
 			if slices.ContainsFunc([]string{"tag", "capability"}, cmd.Flags().Changed) {
 				e.change.hint = "--tag and --capability replace the whole list; --add-tag and --add-capability keep it"
 			}
-			_, after, err := e.changeDevices(cmd.Context(), n.ID.String(), deviceArgs{texts: args[1:]}, *change)
+			result, err := e.changeDevices(cmd.Context(), args[0], change)
 			if err != nil {
 				return err
 			}
-			return e.printDevices(after, func(d *admin.Device) string { return "has " + describeDevice(n, d) })
-		}),
+			return e.printDevices(result.Devices, func(d *admin.Device) string { return "has " + describeDevice(result.Before, d) })
+		},
 	}
 	f := c.Flags()
 	f.StringArrayVar(&o.addresses, "address", nil, "IP address of the device; can be repeated")
@@ -236,8 +240,8 @@ func newDeviceSet(e *env) *cobra.Command {
 	return e.changing(c)
 }
 
-func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*admin.DeviceChange, error) {
-	c := &admin.DeviceChange{DeviceSettings: admin.DeviceSettings{Bridge: o.bridge, NoAutoAssign: !o.autoAssign}}
+func (o *deviceSetOptions) change(devices []string, given func(string) bool) (*admin.DevicesCommand, error) {
+	c := &admin.DevicesCommand{Names: devices, DeviceSettings: admin.DeviceSettings{Bridge: o.bridge, NoAutoAssign: !o.autoAssign}}
 	markGiven(c.Mark, given, []flagSetting{
 		{"bridge", &c.Bridge},
 		{"auto-assign", &c.NoAutoAssign},
@@ -250,17 +254,11 @@ func (o *deviceSetOptions) change(n *admin.Network, given func(string) bool) (*a
 	})
 	c.Owner, c.Note, c.WatchSeconds = admin.ParseOwner(o.owner), strings.TrimSpace(o.note), uint32(o.watch)
 	var err error
-	if c.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP); err != nil {
+	if c.Named.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP); err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
-	const names = "rootctl network rules show prints the names"
-	if c.Tags, err = admin.ReadAll(admin.SplitTags(o.tags...), n.ParseTag); err != nil {
-		return nil, &userError{err: err, hint: names}
-	}
-	if c.Capabilities, err = admin.ReadAll(admin.SplitWords(o.capabilities...), n.ParseCapability); err != nil {
-		return nil, &userError{err: err, hint: names}
-	}
-	return c, o.items.apply(n, c)
+	c.Named.Tags, c.Named.Capabilities = admin.SplitTags(o.tags...), admin.SplitWords(o.capabilities...)
+	return c, o.items.apply(c)
 }
 
 // describeDevice formats the settings of a device.

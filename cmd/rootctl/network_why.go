@@ -18,17 +18,22 @@ func newNetworkWhy(e *env) *cobra.Command {
 		Example: "  rootctl network why home laptop printer\n  rootctl network why home laptop printer tcp/9100\n" +
 			"  rootctl network why home laptop 192.168.7.20 tcp/443",
 		ValidArgsFunction: e.completeDevices(),
-		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
-			q := &admin.WhyQuery{Network: n.ID, From: args[1], To: args[2], Protocol: strings.Join(args[3:], "")}
-			d, err := e.rootd().Why(cmd.Context(), q)
-			if err := e.print(d, err, func() { e.printDiagnosis(d) }); err != nil {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			q := &admin.NetworkLookup{Network: args[0], With: admin.WithDiagnosis, Device: args[1], To: args[2]}
+			q.Protocol = strings.Join(args[3:], "")
+			found, err := e.rootd().LookUpNetwork(cmd.Context(), q)
+			if err != nil {
+				return err
+			}
+			d := found.Diagnosis
+			if err := e.print(d, nil, func() { e.printDiagnosis(d) }); err != nil {
 				return err
 			}
 			if !d.OK {
 				return exitCode(exitFailed)
 			}
 			return nil
-		}),
+		},
 	}
 }
 

@@ -43,6 +43,15 @@ func staleRuleOf(cmd *cobra.Command) staleRule {
 func (e *env) watchReads(cmd *cobra.Command) {
 	rule := staleRuleOf(cmd)
 	e.reads.MustBeCurrent, e.staleHandled = rule == refuseStale, rule == ignoreStale
+	e.reads.ConfirmOnce = usesOneMember(cmd)
+}
+
+// usesOneMember reports whether a command works only with the state of one member. Others also act on members in other ways, and each of
+// their reads must show the result.
+func usesOneMember(cmd *cobra.Command) bool {
+	groups := []string{"network", "person", "sign-in", "access", "config", "token", "api-token", "operator", "webhook"}
+	words := strings.Fields(cmd.CommandPath())
+	return len(words) > 1 && slices.Contains(groups, words[1])
 }
 
 // withStale adds the age of the state to a result for -o json, if it is old and the result is an object.

@@ -24,6 +24,8 @@ func operationMetrics(all *metrics) {
 		self, known := m.cluster.View().State().Member(m.cluster.ID())
 		return one(yes(known && self.Draining()))
 	})
+	add("state_confirmations_total", counter, "Times that a request has waited for a quorum to confirm the state of this member.", nil,
+		func(m *member) []sample { return one(float64(m.cluster.Confirmations())) })
 	state("operation_running", gauge, "1 from the start of an upgrade or a rolling restart until it has ended or is abandoned.",
 		func(s *fsm.State) float64 { return yes(s.Operation.Running()) })
 	state("operation_step_timestamp_seconds", gauge, "Time of the last step of an upgrade or a rolling restart in seconds since 1970; 0: none.",

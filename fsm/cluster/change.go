@@ -86,7 +86,7 @@ const confirmEvery = 100 * time.Millisecond
 func (l *Log) Confirm(ctx context.Context, what string) error {
 	ctx, cancel := context.WithTimeout(ctx, replica.LeaderWithin)
 	defer cancel()
-	for l.Sync(ctx) != nil {
+	for l.syncForRequest(ctx) != nil {
 		if why := l.view.State().Halted; why != "" {
 			return admin.Refuse(what, fmt.Sprintf("%v: %s", fsm.ErrHalted, why), "use another member")
 		}

@@ -23,6 +23,8 @@ type Log struct {
 	logger  *slog.Logger
 	rounds  *syncRounds
 
+	confirmations atomic.Uint64 // see [Log.Confirmations]
+
 	timekeeper *timekeeper
 
 	name     string        // of this member, for the records of changes

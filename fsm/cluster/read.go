@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/rpc"
 	"github.com/rootd/rootd/transport/wait"
@@ -50,6 +51,17 @@ func (l *Log) Sync(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
+
+// syncForRequest is [Log.Sync] for a request of an operator or a tool, whose parts share one round: see [admin.ConfirmOnce].
+func (l *Log) syncForRequest(ctx context.Context) error {
+	return admin.ConfirmOnce(ctx, func(ctx context.Context) error {
+		l.confirmations.Add(1)
+		return l.Sync(ctx)
+	})
+}
+
+// Confirmations returns how often a request has waited for a quorum to confirm the view.
+func (l *Log) Confirmations() uint64 { return l.confirmations.Load() }
 
 // CatchUp is [Log.Sync] for callers that go on with the old view if it fails.
 func (l *Log) CatchUp(ctx context.Context) {

@@ -49,7 +49,7 @@ var _ admin.Syncer = (*Cluster)(nil)
 
 // Staleness implements [admin.Syncer].
 func (c *Cluster) Staleness(ctx context.Context) *admin.Stale {
-	if c.Sync(ctx) == nil {
+	if c.syncForRequest(ctx) == nil {
 		return nil
 	}
 	age, known := c.age.at(time.Now(), c.rounds.lastConfirmed())

@@ -124,17 +124,30 @@ func addRevocation(c *network.DeviceChange, from origin) {
 
 // seenMeanwhile asks the members about the devices while the log makes the change. The function that it returns waits for the answers.
 func (svc *Service) seenMeanwhile(ctx context.Context, q *admin.DeviceChanges, from origin) func() Observations {
-	nets := svc.view.State().Networks
-	var asking []vl1.Address // a device without a key has never sent a request
-	for i := range q.Devices {
-		if d, ok := nets.Device(q.Network, q.Devices[i].Address); ok && d.HasKey && !q.Devices[i].Forget {
-			asking = append(asking, d.Address)
-		}
-	}
-	if len(asking) == 0 || from == fromFrontEnd { // records of front ends do not show it
+	if q.Brief || from == fromFrontEnd { // records of front ends do not show it
 		return func() Observations { return nil }
 	}
-	n, _ := nets.Network(q.Network)
+	var remaining []vl1.Address
+	for i := range q.Devices {
+		if !q.Devices[i].Forget {
+			remaining = append(remaining, q.Devices[i].Address)
+		}
+	}
+	return svc.seenLater(ctx, svc.view.State().Networks, q.Network, remaining)
+}
+
+// seenLater is [Presence.SeenLater] for those of the devices that can have been seen.
+func (svc *Service) seenLater(ctx context.Context, nets *network.Set, id vl2.NetworkID, devices []vl1.Address) func() Observations {
+	var asking []vl1.Address // a device without a key has never sent a request
+	for _, a := range devices {
+		if d, ok := nets.Device(id, a); ok && d.HasKey {
+			asking = append(asking, a)
+		}
+	}
+	if len(asking) == 0 {
+		return func() Observations { return nil }
+	}
+	n, _ := nets.Network(id)
 	return svc.presence.SeenLater(ctx, n, asking)
 }
 

@@ -2,7 +2,7 @@
 // them. It serves the admin API, the console and the API for front ends. It has no socket: what it needs to know about running devices
 // comes through [Presence].
 //
-//	admin.go       lists of networks and devices; find.go and search.go search them
+//	admin.go       lists of networks and devices; find.go and search.go search them, device_index.go has their names
 //	change.go      changes of networks; change_devices.go has those of devices, adopt.go whole networks
 //	settings.go    the settings of a network, in the admin API and in the log
 //	rights.go      which commands a caller may make

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"slices"
 )
 
 // Committer is implemented by a [Source] whose changes go through a replicated log.
@@ -62,6 +63,8 @@ type Attempt struct {
 	Repeated bool
 	// Expected is the JSON of the value that [Expect] got, in this attempt or in the one that it repeats.
 	Expected []byte
+
+	target []byte // precedes that JSON: see rememberTarget
 }
 
 type attemptKey struct{}
@@ -100,9 +103,11 @@ func AttemptOf(ctx context.Context) *Attempt {
 // secret. If the real answer is lost, a retry with the same key gets this one. nil takes it back.
 func Expect(ctx context.Context, answer any) {
 	if a := AttemptOf(ctx); a != nil && !a.Repeated {
-		if a.Expected = nil; answer != nil {
-			a.Expected, _ = json.Marshal(answer) // answers are plain data
+		var encoded []byte
+		if answer != nil {
+			encoded, _ = json.Marshal(answer) // answers are plain data
 		}
+		a.Expected = slices.Concat(a.target, encoded)
 	}
 }
 

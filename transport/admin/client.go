@@ -23,6 +23,7 @@ type Client struct {
 	socket string // path of the socket, or address of a remote member
 	remote bool
 	http   http.Client
+	source any // is called directly, for the steps of a [command]; nil: the client uses HTTP
 }
 
 // NewClient returns a client for the socket; it connects at the first request.

@@ -13,6 +13,21 @@ import (
 // MatchDevice returns the device that an operator means by a text: its name, in any case, its address, or the beginning of that. A name
 // goes before the beginning of an address. A whole address need not be among the known devices. The error is [ErrNotFound] if none matches.
 func MatchDevice(known []Device, text string) (vl1.Address, error) {
+	names := make([]DeviceName, len(known))
+	for i := range known {
+		names[i] = DeviceName{Address: known[i].Address, Name: known[i].Name}
+	}
+	return matchDeviceName(names, text)
+}
+
+// DeviceName is what is needed of a device to find it.
+type DeviceName struct {
+	Address  vl1.Address
+	Name     string
+	Revision uint64 // 0: a change cannot depend on it
+}
+
+func matchDeviceName(known []DeviceName, text string) (vl1.Address, error) {
 	trimmed := strings.TrimSpace(text)
 	if trimmed == "" {
 		return 0, &Error{Status: http.StatusBadRequest, Why: "the device is an empty text", Hint: "give its name or its address"}
@@ -55,7 +70,7 @@ func MatchDevice(known []Device, text string) (vl1.Address, error) {
 }
 
 // deviceHint returns the hint for a text that matches no device.
-func deviceHint(known []Device, text string) string {
+func deviceHint(known []DeviceName, text string) string {
 	names := make([]string, len(known))
 	for i := range known {
 		names[i] = known[i].Name
@@ -76,4 +91,61 @@ func someAddresses(all []vl1.Address) string {
 		texts = append(texts, "…")
 	}
 	return strings.Join(texts, ", ")
+}
+
+// matchDevices returns the devices that texts name, each once. If lists is set, a text may name several. A device that is named by its
+// whole address has no revision, because no change can make that text mean another one.
+func matchDevices(known []DeviceName, texts []string, lists bool) (found []DeviceName, err error) {
+	named := map[string]bool{} // spares a search through all devices for each address
+	for i := range known {
+		named[strings.ToLower(strings.TrimSpace(known[i].Name))] = true
+	}
+	listed := map[vl1.Address]bool{}
+	for _, text := range texts {
+		items := []string{text}
+		if lists {
+			items = splitDevices(text, named)
+		}
+		for _, item := range items {
+			d, err := matchItem(known, named, item)
+			if err != nil {
+				return nil, err
+			}
+			if !listed[d.Address] {
+				listed[d.Address], found = true, append(found, d)
+			}
+		}
+	}
+	return found, nil
+}
+
+func matchItem(known []DeviceName, named map[string]bool, text string) (DeviceName, error) {
+	if a, err := vl1.ParseAddress(text); err == nil && !named[strings.ToLower(text)] {
+		return DeviceName{Address: a}, nil
+	}
+	a, err := matchDeviceName(known, text)
+	if i := slices.IndexFunc(known, func(d DeviceName) bool { return d.Address == a }); i >= 0 {
+		return known[i], err
+	}
+	return DeviceName{Address: a}, err
+}
+
+// splitDevices splits a list of devices, but not a name. Spaces separate only whole addresses: the words of a mistyped name could be the
+// beginnings of other addresses.
+func splitDevices(text string, named map[string]bool) (items []string) {
+	if named[strings.ToLower(strings.TrimSpace(text))] || len(SplitList(text)) == 0 {
+		return []string{text}
+	}
+	for _, item := range SplitList(text) {
+		if words := strings.Fields(item); allAddresses(words) && !named[strings.ToLower(item)] {
+			items = append(items, words...)
+		} else {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+func allAddresses(texts []string) bool {
+	return !slices.ContainsFunc(texts, func(text string) bool { _, err := vl1.ParseAddress(text); return err != nil })
 }

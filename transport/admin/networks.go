@@ -253,6 +253,8 @@ type DeviceChange struct {
 type DeviceChanges struct {
 	Network vl2.NetworkID  `json:"network"`
 	Devices []DeviceChange `json:"devices" limit:"250000"`
+	// Brief spares the round trip to the members that serve the devices. The answer then does not show whether they are online.
+	Brief bool `json:"brief,omitempty"`
 }
 
 // MaxDeviceChanges is the largest number of devices in one change.
@@ -329,6 +331,9 @@ func (c *Client) ChangeDevices(ctx context.Context, changes *DeviceChanges) ([]D
 }
 
 func (c *Client) Devices(ctx context.Context, id vl2.NetworkID, prefix string, yield func(*Device) error) error {
+	if source, ok := c.source.(Networks); ok {
+		return source.Devices(ctx, id, prefix, yield)
+	}
 	return readLines(ctx, c, networkDevices, &deviceFilter{id, prefix}, func(l *line) *Device { return l.Device }, yield)
 }
 

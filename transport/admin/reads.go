@@ -23,10 +23,14 @@ type Reads struct {
 	// MustBeCurrent is for a caller that decides about a change. A stale read is repeated for the time of an election, and then fails with
 	// [ErrUnavailable]. This ends with the first change that succeeds, so that a later read does not make that change look failed.
 	MustBeCurrent bool
+	// ConfirmOnce is for a caller that needs only the changes from before its first read. Its later requests then spare the member a round
+	// trip to the quorum.
+	ConfirmOnce bool
 
-	mu      sync.Mutex // guards the following
-	oldest  *Stale
-	changed bool
+	mu          sync.Mutex // guards the following
+	confirmedBy string     // the last value of confirmedHeader
+	oldest      *Stale
+	changed     bool
 }
 
 type readsKey struct{}
@@ -66,6 +70,21 @@ func (r *Reads) noteChange() {
 	r.changed = true
 }
 
+// useConfirmation makes a request name the server that has confirmed an earlier read.
+func (r *Reads) useConfirmation(req *http.Request) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ConfirmOnce && r.confirmedBy != "" {
+		req.Header.Set(confirmedHeader, r.confirmedBy)
+	}
+}
+
+func (r *Reads) noteConfirmation(resp *http.Response) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.confirmedBy = resp.Header.Get(confirmedHeader)
+}
+
 func (r *Reads) refusesStale() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,6 +95,7 @@ func (r *Reads) refusesStale() bool {
 func (c *Client) exchange(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	reads := ReadsOf(ctx)
+	reads.useConfirmation(req)
 	var stale *Stale
 	for until := time.Now().Add(electionWithin); ; {
 		resp, err := c.http.Do(req)
@@ -93,6 +113,7 @@ func (c *Client) exchange(req *http.Request) (*http.Response, error) {
 			}
 			return resp, nil
 		}
+		reads.noteConfirmation(resp)
 		if stale = staleOf(resp.Header); stale == nil || !reads.refusesStale() {
 			reads.Note(stale)
 			return resp, nil

@@ -44,6 +44,8 @@ type route struct {
 	long         bool          // the body is an archive, which may take any time
 	access       stateAccess   // of a change
 
+	// call returns the answer of a source to a *Q. It is nil for a [stream].
+	call func(ctx context.Context, source, q any) (any, error)
 	// serve answers a request. q points to an empty Q.
 	serve func(s *Server, q any, w http.ResponseWriter, req *http.Request)
 }
@@ -114,15 +116,19 @@ func newRoute(pattern, what, help string, source, request reflect.Type) *route {
 
 // handler returns nil if the source of the server does not answer this route.
 func (r *route) handler(s *Server) http.HandlerFunc {
-	if s.source == nil || !reflect.TypeOf(s.source).AssignableTo(r.source) {
+	if !r.isAnsweredBy(s.source) {
 		return nil
 	}
 	return func(w http.ResponseWriter, req *http.Request) { r.serve(s, reflect.New(r.request).Interface(), w, req) }
 }
 
+func (r *route) isAnsweredBy(source any) bool {
+	return source != nil && reflect.TypeOf(source).AssignableTo(r.source)
+}
+
 // answerWith makes the route send what answer returns, in JSON.
 func (r *route) answerWith(answerType reflect.Type, answer func(ctx context.Context, source, q any) (any, error)) {
-	r.answer, r.answerType = "`"+typeName(answerType)+"`", answerType
+	r.answer, r.answerType, r.call = "`"+typeName(answerType)+"`", answerType, answer
 	body := func(ctx context.Context, s *Server, q any) (any, error) {
 		v, err := answer(ctx, s.source, q)
 		if err != nil {
@@ -196,7 +202,7 @@ func (r *route) do(ctx context.Context, to *Client, q, answer any) error {
 		ctx, cancel = context.WithTimeout(ctx, to.Timeout)
 		defer cancel()
 	}
-	if r.method == http.MethodGet || r.access == ownState {
+	if r.method == http.MethodGet || r.access == ownState || to.source != nil {
 		return r.exchange(ctx, to, q, answer)
 	}
 	return to.change(ctx, !r.long, func(ctx context.Context) error {
@@ -207,6 +213,9 @@ func (r *route) do(ctx context.Context, to *Client, q, answer any) error {
 
 // exchange sends the request once, and decodes the answer.
 func (r *route) exchange(ctx context.Context, to *Client, q, answer any) error {
+	if to.source != nil {
+		return r.callSource(ctx, to.source, q, answer)
+	}
 	body, err := r.open(ctx, to, q)
 	if err != nil {
 		return err

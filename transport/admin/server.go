@@ -42,21 +42,21 @@ type Server struct {
 	source Source
 	log    *slog.Logger
 	mux    *http.ServeMux
+
+	id        string       // random: see confirmedHeader
+	confirmed confirmation // of the last read
 }
 
 // NewServer returns a server that has not started.
 func NewServer(source Source, log *slog.Logger) *Server {
-	s := &Server{source: source, log: log, mux: http.NewServeMux()}
+	s := &Server{source: source, log: log, mux: http.NewServeMux(), id: fmt.Sprintf("%016x", rand.Uint64())}
 	for _, r := range routes {
 		if h := r.handler(s); h != nil {
-			s.mux.HandleFunc(r.method+" "+r.path, s.guard(r, s.syncFirst(r, h)))
+			s.mux.HandleFunc(r.method+" "+r.path, s.guard(r, s.shareConfirmation(s.syncFirst(r, h))))
 		}
 	}
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, &Error{
-			Status: http.StatusNotFound, What: r.Method + " " + r.URL.Path, Why: "no such route",
-			Hint: "rootctl and rootd may be of different versions: compare rootctl version",
-		})
+		s.fail(w, noRoute(r.Method, r.URL.Path))
 	})
 	return s
 }
@@ -148,11 +148,12 @@ var (
 
 // line is one line of a list.
 type line struct {
-	Peer   *Peer   `json:"peer,omitempty"`
-	Device *Device `json:"device,omitempty"`
-	End    *end    `json:"end,omitempty"`
-	Error  *Error  `json:"error,omitempty"`
-	Stale  *Stale  `json:"stale,omitempty"` // only in the last line
+	Network *Network `json:"network,omitempty"`
+	Peer    *Peer    `json:"peer,omitempty"`
+	Device  *Device  `json:"device,omitempty"`
+	End     *end     `json:"end,omitempty"`
+	Error   *Error   `json:"error,omitempty"`
+	Stale   *Stale   `json:"stale,omitempty"` // only in the last line
 }
 
 type end struct {

@@ -116,6 +116,7 @@ func (s *Server) syncFirst(r *route, next http.HandlerFunc) http.HandlerFunc {
 		default:
 			source.Staleness(req.Context()).SetHeader(w.Header())
 		}
+		s.offerConfirmation(w, req)
 		next(w, req)
 	}
 }

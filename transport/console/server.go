@@ -312,6 +312,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.answeredWithoutLogin(w, r) {
 		return
 	}
+	r = admin.ShareConfirmation(r)
 	if session := s.logins.of(r); session != nil && r.URL.Path != "/login" {
 		s.serveSession(w, r, session)
 		return

@@ -24,7 +24,7 @@ func (p *Portal) serveAPI(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
-	secret = strings.TrimSpace(secret)
+	secret, r = strings.TrimSpace(secret), admin.ShareConfirmation(r)
 	// A member that is cut off does not learn of a revocation. It goes on showing its old state, but nothing that holds a secret: a
 	// snapshot, a link, or the stored answer to an earlier request.
 	if !p.sync(r) && !admin.OnlyReads(r) && p.Admission.TokenOf(secret) != nil {
@@ -58,6 +58,7 @@ func withCredential(r *http.Request, c admin.Credential) *http.Request {
 
 // serveConsole serves the console to those who have logged in with an API token or through the provider.
 func (p *Portal) serveConsole(w http.ResponseWriter, r *http.Request) {
+	r = admin.ShareConfirmation(r)
 	hasTokens, hasSignIn := p.Admission.HasTokens(), p.Admission.HasConsole() && p.cameByName(r)
 	if hasTokens && p.ServeTokenLogin(p.operators.Console, w, r, false) {
 		return

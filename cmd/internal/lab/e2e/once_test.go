@@ -25,19 +25,21 @@ import (
 // API, all others those of front ends.
 func (f *fleet) keyed(t *testing.T, member int, key, call string) string {
 	t.Helper()
-	words, front := strings.SplitN(call+" ", " ", 3), f.frontEnd(t, 0)
-	front.url = "http://" + f.Members[member].UDP.String()
+	words, token := strings.SplitN(call+" ", " ", 3), ""
 	transport := &http.Transport{DisableKeepAlives: true}
 	if strings.HasPrefix(words[1], "/v1") {
 		transport.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", f.Members[member].Socket())
 		}
+	} else {
+		token = f.frontEnd(t, 0).token
 	}
-	r, err := http.NewRequestWithContext(deadline(t), words[0], front.url+words[1], strings.NewReader(strings.TrimSpace(words[2])))
+	address := "http://" + f.Members[member].UDP.String() + words[1]
+	r, err := http.NewRequestWithContext(deadline(t), words[0], address, strings.NewReader(strings.TrimSpace(words[2])))
 	if err != nil {
 		return err.Error()
 	}
-	r.Header.Set("X-ZT1-Auth", front.token)
+	r.Header.Set("X-ZT1-Auth", token)
 	r.Header.Set(admin.IdempotencyHeader, key)
 	answer, err := transport.RoundTrip(r)
 	if err != nil {

@@ -184,7 +184,7 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 	d.send(http.StatusOK, "POST /v1/backups/keys", `{"recipient": "`+backups.Recipients[0]+`"}`)
 	d.send(http.StatusOK, "GET /v1/devices?search={address}", "") // only this answer has grants
 	d.send(http.StatusConflict, "POST /v1/api-tokens", `{"name": "other", "role": "look"}`)
-	const query = "?max_format=1000&from={address}&to=aa00000001" // for the snapshot, and for why
+	const query = "?max_format=1000&from={address}&to=aa00000001&network={id}" // for the snapshot, why and commands
 	for _, route := range admin.Routes() {
 		if route.Method == http.MethodGet {
 			d.send(http.StatusOK, "GET "+route.Path+query, "")

@@ -1,4 +1,4 @@
-package main
+package admin_test
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-func TestChooseNetwork(t *testing.T) {
+func TestMatchNetwork(t *testing.T) {
 	var all []admin.Network
 	for id, name := range map[vl2.NetworkID]string{
 		0xdb00000000100000: "office", 0xdb00000000200000: "Office", 0xdb00000000300000: "db000000001",
@@ -28,7 +28,7 @@ func TestChooseNetwork(t *testing.T) {
 		"":                 "there is no network",
 	} {
 		var got string
-		if n, err := chooseNetwork(all, text); err != nil {
+		if n, err := admin.MatchNetwork(all, text); err != nil {
 			got = err.Error()
 		} else {
 			got = "chose " + n.ID.String()
