@@ -94,7 +94,7 @@ var everydayCommands = []struct {
 	{"network|invite|lab|--tag|role=server", 1, "1 device into lab"},
 	{"network|invitation|list|lab", 1, "0 of 1"},
 	{"network|service|add|lab|web|--to|127.0.0.1:8080", 2, "web"},
-	{"network|service|list|lab", 1, "dns"},
+	{"network|service|list|lab", 1, "web"},
 	{"network|record|add|lab|nas A 10.20.0.7", 2, "added"},
 	{"network|record|list|lab", 1, "10.20.0.7"},
 	{"network|delete|lab|--yes", 2, "deleted"},
