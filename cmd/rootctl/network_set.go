@@ -254,7 +254,8 @@ func (o *deviceSetOptions) change(devices []string, given func(string) bool) (*a
 	})
 	c.Owner, c.Note, c.WatchSeconds = admin.ParseOwner(o.owner), strings.TrimSpace(o.note), uint32(o.watch)
 	var err error
-	if c.Named.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP); err != nil {
+	c.Named.Addresses, err = admin.ReadAll(admin.SplitWords(o.addresses...), admin.ParseIP)
+	if err != nil {
 		return nil, &userError{err: err, usage: true}
 	}
 	c.Named.Tags, c.Named.Capabilities = admin.SplitTags(o.tags...), admin.SplitWords(o.capabilities...)

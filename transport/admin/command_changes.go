@@ -141,7 +141,8 @@ func (r *commandRun) steps(ctx context.Context) (err error) {
 	if r.q.Create != nil {
 		return r.create(ctx)
 	}
-	if r.Before, err = r.client.findNetwork(ctx, r.q.Network); err != nil {
+	r.Before, err = r.client.findNetwork(ctx, r.q.Network)
+	if err != nil {
 		return err
 	}
 	rememberTarget(ctx, r.target())
