@@ -227,8 +227,8 @@ bench-compare: build ## Measure this version and a commit in turns; fail if this
 	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 .PHONY: bench-mix
-bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=500000] [ZEROTIER=1.14/zerotier-one, as root]
-	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),500000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
+bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
+	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
 
 .PHONY: bench-zerotier
 bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
