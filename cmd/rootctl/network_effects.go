@@ -97,7 +97,7 @@ func (e *env) runNetworkCommand(
 	q.DryRun, q.Hold = e.change.dryRun, e.asks()
 	r, err := e.rootd().RunNetworkCommand(ctx, q)
 	if err != nil {
-		return nil, orUsageError(err)
+		return nil, orUsageError(q, err)
 	}
 	if q.Change != nil {
 		e.change.hint = replacementHint(r.Before, q.Change)
@@ -117,9 +117,10 @@ func (e *env) runNetworkCommand(
 	return r, nil
 }
 
-// orUsageError marks the error for a tag or a capability that the network does not have.
-func orUsageError(err error) error {
-	if admin.IsUnknownItem(err) {
+// orUsageError marks the error for a tag or a capability that the network does not have. Scripts rely on exit code 1 for such a name
+// after --tag or --capability.
+func orUsageError(q *admin.NetworkCommand, err error) error {
+	if admin.IsUnknownItem(err) && len(q.Devices.Named.Tags)+len(q.Devices.Named.Capabilities) == 0 {
 		return &userError{err: err, usage: true}
 	}
 	return err

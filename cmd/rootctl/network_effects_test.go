@@ -204,3 +204,12 @@ func TestItemFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestExitCodeForAnUnknownTag(t *testing.T) {
+	network := networkCommands(t, newPreviewingRootd())
+	for flag, want := range map[string]int{"--tag": 1, "--add-tag": exitUsage} {
+		if code, out := network("device|set|home|aa00000001|"+flag+"|colour=2", nil, nil); code != want {
+			t.Errorf("%s: exit code %d, want %d\n%s", flag, code, want, out)
+		}
+	}
+}
