@@ -418,7 +418,7 @@ func (c *Failover) work() {
 	}
 	for o := range c.confirming.popDue(c.w.now) {
 		if s := c.w.root.sessions.get(o.peer); s != nil && s.sincePulse(c.w.now) > pulseOverdue {
-			c.knockIfHere(s)
+			c.retestIfHere(s)
 		}
 	}
 	for try := len(c.pushing) - 1; try >= 0; try-- {
@@ -542,6 +542,13 @@ func (c *Failover) knockIfHere(s *session) {
 	_, elsewhere := c.w.elsewhere(s.id.Address, s)
 	if at := s.workingPath(c.w.now); at != nil && !elsewhere {
 		c.w.request(request{kind: kindKnock, s: s, at: at})
+	}
+}
+
+// retestIfHere resets a peer once it has answered an ECHO. This member may have stopped receiving, and a knock would keep the peer here.
+func (c *Failover) retestIfHere(s *session) {
+	if _, elsewhere := c.w.elsewhere(s.id.Address, s); !elsewhere {
+		c.w.request(request{kind: kindRetest, s: s})
 	}
 }
 

@@ -238,3 +238,27 @@ func TestClientAtTheRelayOfAnotherRootStays(t *testing.T) {
 		started(direct.from("192.0.2.7:40002")).awaitRedirect()
 	})
 }
+
+// The pulse after a failover may be missing because the new member has stopped receiving. A reset would revive the path to it.
+func TestNoResetAfterAFailoverWithoutAnAnswer(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		inSteeredLab(t, func(l *steeredLab) {
+			c := started(l.clientAt(1, 1, "192.0.2.7:40000"))
+			c.liveWithPulse(10 * time.Second) // until it has a standby
+			l.nodes[1].stop()
+			l.lose(2)
+			c.at = l.nodes[0]
+			c.awaitRedirect()
+			started(c.client)
+			resets := l.count(packetpath.PathResets)
+			if answers {
+				c.live(10 * time.Second)
+			} else {
+				time.Sleep(10 * time.Second)
+			}
+			if isReset := l.count(packetpath.PathResets) > resets; isReset != answers {
+				t.Errorf("the client answers: %t; it is reset again: %t", answers, isReset)
+			}
+		})
+	}
+}
