@@ -33,14 +33,16 @@ func (w *worker) noteHello(s *session, at *path) {
 	isUnexpected := isUnexpectedHello(s.greeted.since(w.now))
 	s.greeted.set(w.now)
 	p := s.partners.Load()
-	hasJustArrived := s.bestFor(at.addr.Addr()).Load() == nil
-	if p == nil || hasJustArrived || !s.settled() || !w.testsPaths() {
+	inUse := s.bestFor(at.addr.Addr()).Load() // nil: the client has just arrived
+	if p == nil || inUse == nil || !s.settled() || !w.testsPaths() {
 		return
 	}
 	if isUnexpected {
 		p.unexpectedMs.Store(w.now)
 	}
-	if !at.confirmed.Load() && w.now-p.unexpectedMs.Swap(0) < sameHello {
+	// All sockets send the same packet. If its first copy is not on the path in use, the others count as replays, and a new port is not seen.
+	mayHaveNewPort := !at.confirmed.Load() || at != inUse
+	if mayHaveNewPort && w.now-p.unexpectedMs.Swap(0) < sameHello {
 		w.retestPartners(s)
 	}
 }

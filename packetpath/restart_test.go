@@ -40,3 +40,22 @@ func TestEarlyHelloResetsPartners(t *testing.T) {
 		})
 	}
 }
+
+// The client has used its second port, which it chooses anew at each start.
+func TestRestartOfAClientThatUsedItsSecondPort(t *testing.T) {
+	inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+		partner, first := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:9993").attach()
+		first.hello(nil)
+		second := first.from("192.0.2.8:40001").attach()
+		second.answersTo(l.self.Address)
+		partner.raw(frame(partner, second, 0))
+		partner.reports()
+
+		hello := first.helloPacket(nil)
+		first.raw(hello)
+		first.from("192.0.2.8:40002").raw(hello)
+		if reported, _ := partner.reports(); len(reported) == 0 {
+			l.Error("the partner is not reset")
+		}
+	})
+}
