@@ -96,8 +96,12 @@ func (e *env) runNetworkCommand(
 ) (*admin.CommandResult, error) {
 	q.DryRun, q.Hold = e.change.dryRun, e.asks()
 	r, err := e.rootd().RunNetworkCommand(ctx, q)
-	if err != nil {
-		return nil, orUsageError(q, err)
+	switch {
+	case err == nil:
+	case q.Devices != nil && len(q.Devices.Named.Tags)+len(q.Devices.Named.Capabilities) > 0:
+		return nil, err // scripts rely on exit code 1 for an unknown name after --tag or --capability
+	default:
+		return nil, orUsageError(err)
 	}
 	if q.Change != nil {
 		e.change.hint = replacementHint(r.Before, q.Change)
@@ -117,10 +121,9 @@ func (e *env) runNetworkCommand(
 	return r, nil
 }
 
-// orUsageError marks the error for a tag or a capability that the network does not have. Scripts rely on exit code 1 for such a name
-// after --tag or --capability.
-func orUsageError(q *admin.NetworkCommand, err error) error {
-	if admin.IsUnknownItem(err) && len(q.Devices.Named.Tags)+len(q.Devices.Named.Capabilities) == 0 {
+// orUsageError marks the error for a tag or a capability that the network does not have.
+func orUsageError(err error) error {
+	if admin.IsUnknownItem(err) {
 		return &userError{err: err, usage: true}
 	}
 	return err
