@@ -62,6 +62,7 @@ func (s *shipper) run(ctx context.Context) {
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastShipment)
 	defer cancel()
+	s.journal.take()  // it gathers changes for a moment, and may have stopped first
 	_ = s.flush(last) // the next process sees what is missing
 }
 

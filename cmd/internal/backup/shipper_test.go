@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,18 @@ func TestChangesFollowWithinASecond(t *testing.T) {
 		for range 20 {
 			r.work(5, 300*time.Millisecond)
 			r.change(shipEvery)
+			r.expect(time.Time{})
+		}
+	})
+}
+
+// At a stop, the journal and the shipper end at the same time, in any order. So the test stops often.
+func TestChangeJustBeforeAStopIsSent(t *testing.T) {
+	inRig(t, func(r *rig) {
+		for i := range 50 {
+			r.startAndWait()
+			r.setRecord(fmt.Sprint(i))
+			r.stop()
 			r.expect(time.Time{})
 		}
 	})
