@@ -1,0 +1,166 @@
+package packetpath
+
+import (
+	"net/netip"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// The last step of a [Failover]: the packets that make a peer that has arrived drop its paths to the failed member.
+
+// resetArrived makes a peer drop its dead paths. A member that can still send may revive one, so the reset is repeated unless the peer's
+// next pulse comes here.
+func (c *Failover) resetArrived(o strandedPeer) {
+	s := c.w.root.sessions.get(o.peer)
+	if s == nil {
+		return
+	}
+	if o.of.Dead != restored {
+		s.marks.set(markAlsoAt(o.of.Dead), true) // the client may refuse the pins
+	}
+	c.knockIfHere(s)
+	if s.settled() {
+		o.due = c.w.now + pulseOverdue
+		c.confirming.push(o)
+	}
+}
+
+func (c *Failover) knockIfHere(s *session) {
+	_, elsewhere := c.w.elsewhere(s.id.Address, s)
+	if at := s.workingPath(c.w.now); at != nil && !elsewhere {
+		c.w.request(request{kind: kindKnock, s: s, at: at})
+	}
+}
+
+// retestIfHere resets a peer once it has answered an ECHO. This member may have stopped receiving, and a knock would keep the peer here.
+func (c *Failover) retestIfHere(s *session) {
+	if _, elsewhere := c.w.elsewhere(s.id.Address, s); !elsewhere {
+		c.w.request(request{kind: kindRetest, s: s})
+	}
+}
+
+// pin redirects a peer that has arrived to this member again, so that the client drops the path to the failed member.
+func (c *Failover) pin(o strandedPeer) {
+	w := c.w
+	s := w.root.sessions.get(o.peer)
+	state := w.root.view.State()
+	if _, ok := state.Member(w.root.member); s == nil || !ok {
+		return
+	}
+	var rec table.Record
+	if state.PeerKeyless(o.peer, &rec) {
+		c.countRow(&o, &rec)
+	}
+	if at, ok := attachedAnywhere(state, &rec); ok && at != w.root.member && w.now-o.since > gateReopens {
+		return // it has moved on while it accepted no pushes
+	}
+	if o.pinned == 0 && o.row+fsm.RescuePins > fsm.PushesTaken || o.row >= fsm.PushesTaken {
+		o.due = w.now + gateReopens + 1
+		c.blocked.push(o)
+		return
+	}
+	for _, v6 := range [2]bool{false, true} {
+		at := s.heardSince(v6, max(o.since, w.now-pathExpiry))
+		if at == nil || o.row >= fsm.PushesTaken {
+			continue
+		}
+		to, ok := w.root.ownEndpoint(at, v6)
+		if !ok {
+			continue
+		}
+		s.main[index(v6)].Store(at) // later redirects must use this socket: on another one the priority starts at the lowest again
+		var gone []netip.AddrPort
+		if o.pinned == 0 {
+			gone = c.gone(&o) // the peer may have come by a direct packet, not by a redirect
+		}
+		var offered []netip.AddrPort
+		if o.pinned == fsm.RescuePins-1 { // a further pin would remove the new path
+			offered = c.lostFamilies(&o, s, at)
+		}
+		c.selfRedirect(s, at, to, gone, offered)
+		o.last = w.now
+		o.row++
+	}
+	o.due = w.now + pinAgain
+	if o.pinned++; o.pinned < fsm.RescuePins {
+		c.pinning.push(o)
+	} else {
+		o.since = w.now
+		c.settling.push(o)
+	}
+}
+
+// pinOtherFamily handles a peer whose other address family is attached here: it makes the client drop its path to the failed member. Otherwise the
+// client prefers that path until it has been silent for 19 s.
+func (c *Failover) pinOtherFamily(o strandedPeer) {
+	w := c.w
+	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
+	c.resetArrived(o)
+	var rec table.Record
+	if s == nil || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
+		return
+	}
+	at := s.freshest(!o.v6, w.now)
+	if at == nil {
+		return
+	}
+	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
+		c.budget--
+		c.selfRedirect(s, at, to, nil, c.lostFamilies(&o, s, at))
+	}
+}
+
+// lostFamilies returns the endpoint of this member in each family that a peer had at the failed member, and has not used here since. The
+// client would try such a family again only after minutes, and be cut off if the other one broke meanwhile.
+func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoints []netip.AddrPort) {
+	for i, had := range [2]bool{o.v4, o.v6} {
+		v6 := i == 1
+		if !had || s.heardSince(v6, o.since) != nil {
+			continue
+		}
+		if own, ok := c.w.root.ownEndpoint(at, v6); ok {
+			endpoints = append(endpoints, own)
+		}
+	}
+	return endpoints
+}
+
+// selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths of lower
+// priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
+// endpoints from all its sockets, and adds them as further paths.
+func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, offered []netip.AddrPort) {
+	var space [6]vl1.DirectPath
+	paths := space[:0]
+	for _, ep := range gone {
+		paths = append(paths, redirectPath(ep))
+	}
+	if paths = append(paths, redirectPath(to)); len(gone) > 0 {
+		paths = append(paths, redirectPath(to))
+	}
+	for _, endpoint := range offered {
+		paths = append(paths, vl1.DirectPath{Endpoint: endpoint})
+	}
+	c.w.sendRedirect(at.origin, s, paths...)
+	c.w.inc(RescuePins)
+}
+
+// settle waits until the log has the peer here. Then it reports the priority of the path and the number of pushes, which the next handoff
+// needs.
+func (c *Failover) settle(state *fsm.State, o strandedPeer) {
+	var r table.Record
+	if !state.Peer(o.peer, &r) {
+		return
+	}
+	reported := false
+	for _, v6 := range [2]bool{false, true} {
+		if id, ok := state.Attached(&r, v6); ok && id == c.w.root.member {
+			c.steps = append(c.steps, fsm.Handoff{Address: o.peer, Step: fsm.HandoffRescued, V6: v6, From: id, Epoch: epochOf(&r, v6)})
+			reported = true
+		}
+	}
+	if o.due = c.w.now + failoverTick.Milliseconds(); !reported && c.w.now-o.since < settleFor {
+		c.settling.push(o)
+	}
+}

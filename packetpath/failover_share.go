@@ -1,0 +1,189 @@
+package packetpath
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/geo/steer"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// The first step of a [Failover]: each member finds the members that have failed, and its share of their peers.
+
+// watch finds members whose epoch has ended since the last tick: they were declared down or removed, or have begun another one.
+func (c *Failover) watch(ctx context.Context, state *fsm.State) {
+	if state.Cluster.Epoch != c.clusterEpoch {
+		c.clusterEpoch, c.incarnations = state.Cluster.Epoch, nil // a restore has its own failover
+	}
+	for id, was := range c.incarnations {
+		m, isMember := state.Member(id)
+		switch {
+		case !was.up || id == c.w.root.member || state.Settings.RescueRate == 0:
+		case !isMember || m.Status == fsm.StatusDown || m.Epoch != was.epoch && state.Unreached(m) != 0:
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.now})
+		case m.Epoch != was.epoch:
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.now + returnWithin})
+		}
+	}
+	c.incarnations = make(map[table.MemberID]incarnation, len(state.Members))
+	for i := range state.Members {
+		m := &state.Members[i]
+		c.incarnations[m.ID] = incarnation{m.Epoch, m.Status == fsm.StatusUp}
+	}
+	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
+	known := len(c.failures)
+	c.ended = slices.DeleteFunc(c.ended, func(e ended) bool {
+		if e.due <= c.w.now {
+			c.failures = append(c.failures, &FailoverReport{Dead: e.member, Epoch: e.epoch, At: c.w.now})
+		}
+		return e.due <= c.w.now
+	})
+	if len(c.failures) == known {
+		return
+	}
+	for _, failure := range c.failures[known:] {
+		c.pinOffered(failure)
+		for shard := range sessionShards {
+			c.w.root.sessions.each(shard, func(s *session) { c.resetIfAlsoAt(s, failure.Dead) })
+		}
+	}
+	c.collect(ctx, state)
+	for i := len(c.failures) - 1; i >= known; i-- {
+		if r := c.failures[i]; r.Peers == 0 && c.incarnations[r.Dead].up {
+			c.failures = slices.Delete(c.failures, i, i+1) // a quick restart
+		}
+	}
+}
+
+// collect takes this member's share of the peers of all members that failed recently. That includes peers that were still failing over to
+// the member that failed last.
+func (c *Failover) collect(ctx context.Context, state *fsm.State) {
+	// The record of an active peer is updated at least once per keep-alive. A peer with an older record is offline.
+	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
+	root, awaited, arrived := c.w.root, c.awaited(), c.arrivedAfter()
+	found := 0
+	scanPeers(ctx, state, func(r *table.Record) {
+		o := c.lostPeer(r)
+		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || o.of.sameFailure(arrived[r.Address]) {
+			return
+		}
+		at, _ := attachedAnywhere(state, r) // the member that has its other address family
+		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, o.of.Dead) != root.member
+		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
+			if o.late { // its successor reports it
+				o.of = &FailoverReport{Dead: o.of.Dead, Epoch: o.of.Epoch, At: o.of.At}
+			}
+			o.of.Peers++
+			c.waiting = append(c.waiting, o)
+			found++
+		}
+	})
+	c.w.begin() // the scan took some time
+	c.sortWaiting()
+	c.w.add(RescuesBegun, found)
+}
+
+// scanPeers calls f for all peers in the log, or until ctx ends.
+func scanPeers(ctx context.Context, state *fsm.State, f func(*table.Record)) {
+	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
+		cursor, done = state.Table().Scan(cursor, recordsPerScan, f)
+	}
+}
+
+func (c *Failover) sortWaiting() {
+	slices.SortFunc(c.waiting, func(a, b lost) int {
+		return cmp.Or(cmp.Compare(a.seen, b.seen), cmp.Compare(a.peer, b.peer))
+	})
+}
+
+// awaited returns the peers that this member is still calling.
+func (c *Failover) awaited() map[vl1.Address]bool {
+	all := map[vl1.Address]bool{}
+	for i := range c.waiting {
+		all[c.waiting[i].peer] = true
+	}
+	for _, q := range append(c.pushing[:], c.late) {
+		for i := range q.all {
+			all[q.all[i].peer] = true
+		}
+	}
+	return all
+}
+
+// arrivedAfter returns the failure of each peer that has arrived, and waits for the last steps of its failover. Those may take half a minute.
+// Meanwhile the peer can go to another member, and lose that one, too.
+func (c *Failover) arrivedAfter() map[vl1.Address]*FailoverReport {
+	all := map[vl1.Address]*FailoverReport{}
+	for _, q := range []fifo{c.settling, c.blocked, c.pinning} {
+		for i := range q.all {
+			all[q.all[i].peer] = q.all[i].of
+		}
+	}
+	return all
+}
+
+// lostPeer converts a record. The field of is nil unless a member that failed recently had the peer.
+func (c *Failover) lostPeer(r *table.Record) lost {
+	o := lost{peer: r.Address, seen: r.LastSeen}
+	for _, d := range c.failures {
+		if d.Dead == restored || c.w.now-d.At > failoverGiveUp {
+			continue
+		}
+		if r.V4.IsValid() && r.V4Member == d.Dead && r.V4Epoch == d.Epoch {
+			o.v4, o.of = true, d
+		}
+		if r.V6.IsValid() && r.V6Member == d.Dead && r.V6Epoch == d.Epoch {
+			o.v6, o.of = true, d
+		}
+	}
+	return o
+}
+
+// attachedAnywhere returns the member that has a peer in either family, 0: none.
+func attachedAnywhere(state *fsm.State, r *table.Record) (table.MemberID, bool) {
+	for _, v6 := range [2]bool{false, true} {
+		if at, ok := state.Attached(r, v6); ok {
+			return at, true
+		}
+	}
+	return 0, false
+}
+
+// successorFor returns the member that takes a stranded peer. All members compute the same result: the best member by the steering rules,
+// or by a hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. It
+// never returns the member without.
+func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) (best table.MemberID) {
+	var p steer.Peer
+	steerRecord(&p, state, rec, !v4)
+	e := r.rulesOf(state).table.Explain(&p)
+	least, most := int64(-1), uint64(0)
+	for i := range e.Members {
+		t := &e.Members[i]
+		m, ok := state.Member(table.MemberID(t.Member))
+		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() {
+			continue
+		}
+		if !(v4 && takes(state, m, rec, false) || v6 && takes(state, m, rec, true)) {
+			continue
+		}
+		h := mix(uint64(rec.Address) ^ uint64(m.ID)<<48)
+		known := t.Out == steer.OutNot && (t.Measured >= 0 || t.Distance >= 0)
+		switch {
+		case known && (least < 0 || t.Cost < least):
+			best, least = m.ID, t.Cost
+		case least < 0 && !known && (best == 0 || h > most):
+			best, most = m.ID, h
+		}
+	}
+	return best
+}
+
+// takes reports whether the planet of the peer has an endpoint of the member in a family, and clients reach the member there.
+func takes(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
+	_, ok := state.PublishedEndpoint(m, v6)
+	return ok && (rec.Planet == 0 || rec.Planet >= m.PlanetOf(v6)) && !state.ClosedIn(m, v6)
+}
