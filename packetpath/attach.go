@@ -356,6 +356,8 @@ func (w *worker) keeps(s *session, at *path) {
 
 // followSocket makes the path of a request the main one. A HELLO confirms the paths of all sockets of a client, but the client uses one,
 // and a redirect on another may have too low a priority to replace it.
+//
+// A client that has restarted may send its first request from a new port before it has answered there. Relays go there once it has.
 func (w *worker) followSocket(s *session, at *path) {
 	present := s.bestFor(at.addr.Addr()).Load()
 	if present == nil || present.addr.Addr() != at.addr.Addr() || present.tcp || at.tcp || !s.settled() {
@@ -363,10 +365,13 @@ func (w *worker) followSocket(s *session, at *path) {
 	}
 	s.mu.Lock()
 	s.main[family(at.addr.Addr())].Store(at)
-	s.bestFor(at.addr.Addr()).Store(at)
-	s.best.CompareAndSwap(present, at)
+	moves := present != at && at.confirmed.Load()
+	if moves {
+		s.bestFor(at.addr.Addr()).Store(at)
+		s.best.CompareAndSwap(present, at)
+	}
 	s.mu.Unlock()
-	if present != at {
+	if moves {
 		w.revoke(s.id.Address)
 	}
 }

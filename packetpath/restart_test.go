@@ -59,3 +59,27 @@ func TestRestartOfAClientThatUsedItsSecondPort(t *testing.T) {
 		}
 	})
 }
+
+// The first request of a restarted client comes from a port that is not confirmed yet. Its former port was heard a moment ago.
+func TestRelaysFollowARestartedClientToItsNewPort(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		partner, first := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:9993").attach()
+		before := first.from("192.0.2.8:40001").attach()
+		before.sendPulse()
+		before.next()
+
+		after := first.from("192.0.2.8:40002")
+		after.sendPulse()
+		for after.next() != nil { // it answers the challenge
+		}
+		if !after.confirmed() {
+			l.Fatal("the new port is not confirmed")
+		}
+		partner.raw(frame(partner, after, 0))
+		for p := after.next(); p == nil || p.Source() != partner.id.Address; p = after.next() {
+			if p == nil {
+				l.Fatal("the frame does not arrive at the new port")
+			}
+		}
+	})
+}

@@ -463,6 +463,9 @@ func (w *worker) followNewPath(s *session, at *path, verb vl1.Verb) {
 	if isRoot && verb == vl1.VerbOK {
 		return
 	}
+	if s.showsKeptPath(verb) {
+		w.followSocket(s, at)
+	}
 	w.root.noteChange(s)
 	w.challenge(s, at)
 	if !isRoot && !s.probe.Load() { // these come every few seconds, and would keep the handoff manager awake
