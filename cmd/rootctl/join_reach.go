@@ -48,9 +48,14 @@ func reachMembers(ctx context.Context, r join.Options, key *pki.Key, plan *join.
 	if plan == nil {
 		return nil
 	}
-	others := slices.DeleteFunc(slices.Clone(plan.Members), func(m join.Member) bool { return m.Address == r.Address })
-	otherAddress := func(m join.Member) string { return cluster.OtherAddress(m.Address, m.Endpoints) }
-	return join.ReachMembers(ctx, mux.DialTCP, r.Name, others, otherAddress)
+	others := slices.DeleteFunc(slices.Clone(plan.Members), func(m join.Member) bool {
+		return m.Address == r.Address || !cluster.ShareFamily(&m, r.Address, r.Endpoints)
+	})
+	alternatives := cluster.AlternativeAddresses
+	if len(plan.Members) == 1 { // its public address may be only in the planet and in the token
+		alternatives = func(m *join.Member) []string { return append(cluster.AlternativeAddresses(m), r.Token.Addresses...) }
+	}
+	return join.ReachMembers(ctx, mux.DialTCP, r.Name, others, alternatives)
 }
 
 // addPortTests adds the results of this machine to a plan, and returns that.

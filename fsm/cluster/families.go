@@ -32,6 +32,13 @@ func OtherAddress(address string, endpoints []netip.AddrPort) string {
 	return ""
 }
 
+// AlternativeAddresses returns where a joining machine may reach a member other than at its logged address. A member behind a NAT logs its
+// public address only when another member needs it.
+func AlternativeAddresses(m *join.Member) []string {
+	logged, _ := netip.ParseAddrPort(m.Address) // a name has no alternative
+	return appendNew(nil, OtherAddress(m.Address, m.Endpoints), publicAddress(logged, m.Endpoints))
+}
+
 // router chooses the address family in which this machine reaches another member.
 type router struct {
 	view     *fsm.View
@@ -112,6 +119,12 @@ func familiesOf(address string, endpoints []netip.AddrPort) (f families) {
 }
 
 func (f families) meet(o families) bool { return f.v4 && o.v4 || f.v6 && o.v6 }
+
+// ShareFamily reports whether a member and a joining machine have an address family in common. If not, the plan of the join says so,
+// and a test of the cluster port would only hide that cause.
+func ShareFamily(m *join.Member, address string, endpoints []netip.AddrPort) bool {
+	return familiesOf(m.Address, m.Endpoints).meet(familiesOf(address, endpoints))
+}
 
 func (f families) String() string {
 	if f.v4 {

@@ -167,7 +167,7 @@ func hostOf(address string) netip.Addr {
 // Most cloud providers map all ports of the public address to the private one. It returns "" if there is no such address.
 func (n *Network) behindNAT(s *fsm.State) string {
 	inside, err := netip.ParseAddrPort(n.ports.guessAddress())
-	if n.fixed || err != nil || !inside.Addr().IsGlobalUnicast() || datadir.IsPublic(inside.Addr()) {
+	if n.fixed || err != nil {
 		return ""
 	}
 	var endpoints []netip.AddrPort
@@ -176,6 +176,14 @@ func (n *Network) behindNAT(s *fsm.State) string {
 	}
 	if len(s.Members) == 1 { // the operator of a single root may have added the public address to the planet only
 		endpoints = slices.Concat(endpoints, ownInPlanet(s, n.id))
+	}
+	return publicAddress(inside, endpoints)
+}
+
+// publicAddress returns the same port at the first public endpoint in the family of a private address, or "".
+func publicAddress(inside netip.AddrPort, endpoints []netip.AddrPort) string {
+	if !inside.Addr().IsGlobalUnicast() || datadir.IsPublic(inside.Addr()) {
+		return ""
 	}
 	for _, e := range endpoints {
 		if e.Addr().Is4() == inside.Addr().Is4() && datadir.IsPublic(e.Addr()) {

@@ -124,15 +124,15 @@ func ReachResponder(ctx context.Context, dial Dialer, who *vl1.Identity, address
 	return netip.ParseAddrPort(conn.RemoteAddr().String())
 }
 
-// ReachMembers connects from a joining machine to each member that is up. otherAddress returns a member's address in the other IP
-// family, or "".
-func ReachMembers(ctx context.Context, dial Dialer, from string, members []Member, otherAddress func(Member) string) []PortTest {
+// ReachMembers connects from a joining machine to each member that is up. alternatives returns the addresses to try if a member does not
+// answer at its own.
+func ReachMembers(ctx context.Context, dial Dialer, from string, members []Member, alternatives func(*Member) []string) []PortTest {
 	members = slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Status != "up" || m.Address == "" })
 	tests := make([]PortTest, len(members))
 	var dialing sync.WaitGroup
 	for i, m := range members {
 		dialing.Go(func() {
-			conn, err := dialAny(ctx, dial, []string{m.Address, otherAddress(m)})
+			conn, err := dialAny(ctx, dial, append([]string{m.Address}, alternatives(&m)...))
 			if err == nil {
 				_ = conn.Close()
 			}
@@ -143,11 +143,11 @@ func ReachMembers(ctx context.Context, dial Dialer, from string, members []Membe
 	return tests
 }
 
-// dialAny tries the addresses that are not empty, in turn. It returns the error of the first.
+// dialAny tries each address that is not empty once, in turn. It returns the error of the first.
 func dialAny(ctx context.Context, dial Dialer, addresses []string) (net.Conn, error) {
 	var first error
-	for _, address := range addresses {
-		if address == "" {
+	for i, address := range addresses {
+		if address == "" || slices.Contains(addresses[:i], address) {
 			continue
 		}
 		attempt, cancel := context.WithTimeout(ctx, ConnectWithin)

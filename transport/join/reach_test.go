@@ -148,7 +148,7 @@ func TestClusterPort(t *testing.T) {
 	}
 
 	members := []join.Member{{Address: address, Status: "up"}, {Address: closed, Status: "up"}, {Address: closed, Status: "down"}}
-	tests := join.ReachMembers(ctx, firewall, "new", members, func(join.Member) string { return "" })
+	tests := join.ReachMembers(ctx, firewall, "new", members, func(*join.Member) []string { return nil })
 	if len(tests) != 2 || tests[0].Refusal() != nil || tests[1].Refusal() == nil {
 		t.Fatalf("the results are %+v", tests)
 	}
