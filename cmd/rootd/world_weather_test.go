@@ -174,9 +174,6 @@ func TestWeatherIsNotFailure(t *testing.T) {
 
 // This test has the worst of each kind of weather, on a smaller world.
 func TestShortBadWeather(t *testing.T) {
-	if testing.Short() {
-		t.Skip("about one run in twenty meets an election: see the limits in docs/internals/reachability.md")
-	}
 	const couples = 3
 	inFleet(t, 1, []int{0, 0, 1}, []int{1, 2}, 2*couples, func(f *twoRoots) {
 		all, calm := f.addCouples(couples, false), f.watchCalm()

@@ -138,7 +138,32 @@ func TestSlowTimingHasACeilingAndEndsSoon(t *testing.T) {
 		{time.Second, time.Millisecond, time.Second},
 	} {
 		now = now.Add(c.pass)
-		if got := p.next(c.rtt, now); got.Heartbeat != c.heartbeat {
+		if got := p.next(c.rtt, false, now); got.Heartbeat != c.heartbeat {
+			t.Errorf("step %d: heartbeat %s, want %s", i, got.Heartbeat, c.heartbeat)
+		}
+	}
+}
+
+// A member allows for half of a round trip that is new. That timing looks like one for a distance, but must end as soon as a longer one.
+func TestTimingForHalfOfASlowLinkEndsSoon(t *testing.T) {
+	const ms = time.Millisecond
+	var p pacer
+	now := time.Unix(1_700_000_000, 0)
+	for i, c := range []struct {
+		pass, rtt    time.Duration
+		overSlowLink bool
+		heartbeat    time.Duration
+	}{
+		{0, ms, false, time.Second},
+		{time.Second, 350 * ms, true, 4 * time.Second},
+		{time.Second, ms, false, 4 * time.Second},
+		{easeSlowAfter, ms, false, time.Second},
+		{time.Second, 350 * ms, false, 4 * time.Second},
+		{time.Second, ms, false, 4 * time.Second},
+		{easeSlowAfter, ms, false, 4 * time.Second},
+	} {
+		now = now.Add(c.pass)
+		if got := p.next(c.rtt, c.overSlowLink, now); got.Heartbeat != c.heartbeat {
 			t.Errorf("step %d: heartbeat %s, want %s", i, got.Heartbeat, c.heartbeat)
 		}
 	}

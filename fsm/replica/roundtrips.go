@@ -73,8 +73,8 @@ func (t roundTrips) forElection(self table.MemberID, voters, living []table.Memb
 	return rtt
 }
 
-// electionRTT returns the round trip that this member's timing follows.
-func (r *Replica) electionRTT(st *fsm.State) time.Duration {
+// electionRTT returns the round trip that this member's timing follows, and whether it needs a slow link for its quorum.
+func (r *Replica) electionRTT(st *fsm.State) (rtt time.Duration, overSlowLink bool) {
 	self, trips := fsm.ServerMember(r.opts.ID), roundTripsOf(st)
 	var voters, living []table.MemberID
 	for _, s := range st.Voters.Servers {
@@ -89,14 +89,14 @@ func (r *Replica) electionRTT(st *fsm.State) time.Duration {
 	}
 	// The timeouts are ten round trips, so they bear a queue that doubles the way to a quorum.
 	toQuorum := trips.toNearest(self, living, len(voters)/2+1)
-	rtt := max(r.distances.update(trips, time.Now()).forElection(self, voters, living), toQuorum/2)
+	rtt = max(r.distances.update(trips, time.Now()).forElection(self, voters, living), toQuorum/2)
 	if r.outage.long {
 		// Without a leader the log cannot show which voters have died, so any of them may be needed. That includes one whose promotion is
 		// not committed.
 		latest := membersOf(r.voters())
 		rtt = max(rtt, trips.toNearest(self, latest, len(latest)))
 	}
-	return rtt
+	return rtt, toQuorum > farthestRTT
 }
 
 func membersOf(servers []raft.Server) []table.MemberID {

@@ -58,23 +58,26 @@ const (
 type pacer struct {
 	timing Timing
 	faster time.Time // since when a faster timing would be enough; zero: it is not
+	isSlow bool      // a slow link has caused the timing
 }
 
-func (p *pacer) next(rtt time.Duration, now time.Time) Timing {
+// next returns the timing for a round trip. overSlowLink says that the member needs a slow link for its quorum at the moment.
+func (p *pacer) next(rtt time.Duration, overSlowLink bool, now time.Time) Timing {
+	isSlow := overSlowLink || rtt > farthestRTT
 	want := TimingFor(min(rtt, ceilingRTT))
 	patience := easeAfter
-	if p.timing.Heartbeat > TimingFor(farthestRTT).Heartbeat {
+	if p.isSlow {
 		patience = easeSlowAfter
 	}
 	switch {
 	case p.timing == Timing{}, rtt > 0 && want.Heartbeat > p.timing.Heartbeat:
-		p.timing, p.faster = want, time.Time{}
+		p.timing, p.faster, p.isSlow = want, time.Time{}, isSlow
 	case rtt <= 0, TimingFor(rtt*5/4).Heartbeat >= p.timing.Heartbeat:
 		p.faster = time.Time{}
 	case p.faster.IsZero():
 		p.faster = now
 	case now.Sub(p.faster) >= patience:
-		p.timing, p.faster = want, time.Time{}
+		p.timing, p.faster, p.isSlow = want, time.Time{}, isSlow
 	}
 	return p.timing
 }
@@ -158,7 +161,8 @@ func (r *Replica) timing() Timing {
 	t := aloneTiming()
 	st := r.opts.FSM.View().State()
 	if r.opts.MayGrow || !r.onlyVoter() || len(st.Voters.Servers) > 1 {
-		t = r.pacer.next(r.electionRTT(st), time.Now())
+		rtt, overSlowLink := r.electionRTT(st)
+		t = r.pacer.next(rtt, overSlowLink, time.Now())
 	}
 	return Timing{
 		Heartbeat: cmp.Or(r.opts.Heartbeat, t.Heartbeat),

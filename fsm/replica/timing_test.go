@@ -50,7 +50,7 @@ func TestTimingGrowsAtOnceAndShrinksWithPatience(t *testing.T) {
 		{time.Minute, 10 * time.Millisecond, time.Second},
 	} {
 		now = now.Add(c.pass)
-		if got := replica.Next(&p, c.rtt, now); got.Heartbeat != c.heartbeat {
+		if got := replica.Next(&p, c.rtt, false, now); got.Heartbeat != c.heartbeat {
 			t.Errorf("step %d: heartbeat %s, want %s", i, got.Heartbeat, c.heartbeat)
 		}
 	}

@@ -72,7 +72,7 @@ type MemberStats struct {
 
 	TCP        bool   // relays to it take TCP, because UDP does not work
 	PacketSize int    // bytes of the largest IP packet that arrives there by UDP; 0: not known
-	RTT        RTT    // by UDP or TCP, whichever relays use; Loss is always that of UDP
+	RTT        RTT    // by UDP or TCP, whichever relays use; Loss is always that of UDP, and Min is of both
 	Problem    string // what is wrong with UDP, and how to fix it; "" if nothing is
 
 	Ready      bool           // there are keys
@@ -111,11 +111,20 @@ func (m *member) rtt() (rtt RTT) {
 	}
 	if s := m.stream.Load(); s != nil && (rtt.Smoothed == 0 || m.detour.Load() != nil) {
 		if trip := s.trip.rtt(); trip.Smoothed > 0 {
-			trip.Loss, trip.Probes = rtt.Loss, rtt.Probes
-			rtt = trip
+			rtt = whileOnTCP(rtt, trip)
 		}
 	}
 	return rtt
+}
+
+// whileOnTCP combines the measurements of both protocols while relays use TCP. On a lossy line, every round trip by TCP may include a
+// retransmission. The datagrams that still arrive show the distance, which Raft's timeouts and the choice of the leader follow.
+func whileOnTCP(udp, tcp RTT) RTT {
+	tcp.Loss, tcp.Probes = udp.Loss, udp.Probes
+	if udp.Min > 0 && udp.Loss < 1 {
+		tcp.Min = min(tcp.Min, udp.Min)
+	}
+	return tcp
 }
 
 // Silence returns how long nothing has come from a member, neither by UDP nor by TCP. Time in which nothing was expected of the member does
