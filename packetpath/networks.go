@@ -209,14 +209,16 @@ func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload 
 	return m.push(controller, device, func() vl1.Packet { return append(m.w.packetFrom(controller, device, verb), payload...) })
 }
 
-// IsElsewhere reports whether another member serves a device, so that Push would not reach it.
+// IsElsewhere reports whether the requests of a device go to another member, as far as the log shows. Push may still reach the device,
+// because a client answers its former member, too.
 func (m *Messenger) IsElsewhere(device vl1.Address) bool {
-	m.w.begin()
-	s := m.w.root.sessions.get(device)
-	if s == nil || m.w.root.upstreamOf(device) != nil {
+	w := m.w
+	w.begin()
+	s := w.root.sessions.get(device)
+	if s == nil || w.root.upstreamOf(device) != nil || w.attachedHere(s, false) || w.attachedHere(s, true) {
 		return false
 	}
-	_, other := m.w.elsewhere(device, s)
+	_, other := w.elsewhere(device, nil)
 	return other
 }
 
