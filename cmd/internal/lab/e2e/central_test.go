@@ -66,7 +66,7 @@ func (s *site) deviceList(id vl2.NetworkID) map[vl1.Address]admin.Device {
 }
 
 // hasMembers compares every field of every device.
-func (s *site) hasMembers(id vl2.NetworkID, members []centraltest.Member, withDescriptions bool) {
+func (s *site) hasMembers(id vl2.NetworkID, members []centraltest.Member, isAdopted bool) {
 	s.Helper()
 	have := s.deviceList(id)
 	if len(have) != len(members) {
@@ -80,8 +80,12 @@ func (s *site) hasMembers(id vl2.NetworkID, members []centraltest.Member, withDe
 		if m.Admin {
 			want.Capabilities = []uint32{7}
 		}
-		if m.Description != "" && withDescriptions {
+		switch {
+		case m.Description == "":
+		case isAdopted:
 			want.Extra, _ = json.Marshal(map[string]string{"description": m.Description})
+		default: // a table has it in a column for notes, which have one line
+			want.Note = strings.ReplaceAll(m.Description, "\n", " ")
 		}
 		d := have[m.Identity.Address]
 		if diff := cmp.Diff(want, d.DeviceSettings, cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Addr{})); diff != "" {

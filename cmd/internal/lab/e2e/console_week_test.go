@@ -98,6 +98,8 @@ func (b *tab) load(steps ...chromedp.Action[chromedp.Void]) {
 	b.Helper()
 	b.evaluate(`window.confirm = () => true; document.body.dataset.old = "yes"`)
 	b.do(append(steps, chromedp.WaitReady("body:not([data-old]) main"))...)
+	// The browser gives all nodes new IDs when it has parsed the page. A step that has found its node before that would fail.
+	b.evaluate(`new Promise(done => document.readyState === "complete" ? done("") : addEventListener("load", () => done("")))`)
 	b.clicks++
 }
 

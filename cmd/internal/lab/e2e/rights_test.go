@@ -293,7 +293,7 @@ func TestLogins(t *testing.T) {
 	v.gets(http.StatusOK, "Renew laptop", "GET /signin", "")
 	v.gets(http.StatusOK, "sign-in of ann@example.net", "GET /networks/"+s.home.String()+"/devices/"+address, "")
 	s.says("belongs to ben@example.net; it is not in the network now", "network", "device", "give", "home", "laptop", "Ben@example.net")
-	v.gets(http.StatusForbidden, "somebody else", "POST /signin/phone", signIn)
+	v.gets(http.StatusForbidden, "belongs to another person", "POST /signin/phone", signIn)
 	s.says("is not theirs", "sign-in", "status")
 
 	pages := &url.URL{Scheme: "https", Host: siteName, Path: "/"}

@@ -102,12 +102,12 @@ func TestSignIn(t *testing.T) {
 	phoneForm := func(d *device) string { return deviceForm(d, "network", s.home.String()) }
 	v.gets(http.StatusUnauthorized, "Sign in", "POST /signin/phone", phoneForm(phone))
 	signsIn(account("ben"), http.StatusOK, "Signed in as", "/signin")
-	v.gets(http.StatusForbidden, "somebody else", "POST /signin/phone", phoneForm(laptop))
+	v.gets(http.StatusForbidden, "belongs to another person", "POST /signin/phone", phoneForm(laptop))
 	v.gets(http.StatusForbidden, "without a sign-in", "POST /signin/phone", phoneForm(server))
 	s.ctl("sign-in", "network", "home", "--domain", "@example.net", "--for", "1s")
 	v.gets(http.StatusOK, "You are in", "POST /signin/phone", phoneForm(phone))
 	eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "expired") })
-	signsIn(ann, http.StatusForbidden, "somebody else", s.signInPage(phone))
+	signsIn(ann, http.StatusForbidden, "belongs to another person", s.signInPage(phone))
 
 	s.says("with 1 device", "person", "shut-out", "Ann@example.net")
 	signsIn(ann, http.StatusForbidden, "may not join", otherPage)
