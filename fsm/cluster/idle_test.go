@@ -26,6 +26,11 @@ func TestWhoGetsAPresenceReport(t *testing.T) {
 		{"the next turn", func() { signs.now = signs.now.Add(presenceTurnEvery) }, members{1}, false},
 		{"a new address", func() { signs.addresses = []string{"b"} }, nil, true},
 		{"calm again", func() {}, nil, false},
+		{"a member joins", func() { signs.anyJoins = true }, nil, true},
+		{"it has not started yet", func() {}, nil, true},
+		{"a member is down", func() { signs.anyJoins, signs.anyIsDown = false, true }, nil, false},
+		{"it gets a report at each turn", func() { signs.now = signs.now.Add(presenceTurnEvery) }, nil, true},
+		{"and none between", func() {}, nil, false},
 		{"no leader", func() { signs.settled = false }, nil, true},
 	} {
 		signs.now = signs.now.Add(presenceEvery)

@@ -280,10 +280,15 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	if !running {
 		return
 	}
-	up := Ring(p.view.State(), p.id)
+	state := p.view.State()
+	up := Ring(state, p.id)
+	anyOther := func(status fsm.Status) bool {
+		return slices.ContainsFunc(state.Members, func(m fsm.Member) bool { return m.ID != p.id && m.Status == status })
+	}
 	some, all := p.rounds.next(presenceSigns{
 		settled:   p.log.leaderID() != "" && time.Since(began) >= 2*startWait,
-		addresses: p.network.candidates(p.view.State()), change: p.view.LastChange(), ring: up, now: time.Now(),
+		addresses: p.network.candidates(state), change: p.view.LastChange(), ring: up, now: time.Now(),
+		anyJoins: anyOther(fsm.StatusJoining), anyIsDown: anyOther(fsm.StatusDown),
 	})
 	if !all && p.reportTo(ctx, some, &stats) {
 		return

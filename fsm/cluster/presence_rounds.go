@@ -29,21 +29,31 @@ type presenceSigns struct {
 	change    uint64
 	ring      []table.MemberID
 	now       time.Time
+
+	anyJoins, anyIsDown bool // of the other members
 }
 
 // next returns the members that get a report now, or all = true.
+//
+// A member that is not up may know this one only at an address that it cannot reach, such as a private one. Only a report tells it the others.
 func (r *presenceRounds) next(s presenceSigns) (some []table.MemberID, all bool) {
 	grown := s.change != r.change
 	r.change = s.change
-	if !r.calm || !s.settled || !slices.Equal(s.addresses, r.addresses) {
+	if !r.calm || !s.settled || s.anyJoins || !slices.Equal(s.addresses, r.addresses) {
 		r.addresses = s.addresses
 		return nil, true
 	}
 	if grown {
 		some = slices.Clone(s.ring[:min(len(s.ring), progressWitnesses)])
 	}
-	if len(s.ring) > 0 && !s.now.Before(r.turnAt) {
-		r.turn, r.turnAt = r.turn+1, s.now.Add(presenceTurnEvery-presenceEvery/2) // ticks are not exact
+	if s.now.Before(r.turnAt) {
+		return some, false
+	}
+	r.turn, r.turnAt = r.turn+1, s.now.Add(presenceTurnEvery-presenceEvery/2) // ticks are not exact
+	if s.anyIsDown {
+		return nil, true
+	}
+	if len(s.ring) > 0 {
 		some = append(some, s.ring[r.turn%len(s.ring)])
 	}
 	return some, false
