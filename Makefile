@@ -160,7 +160,7 @@ rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerot
 gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
 	@ROOTD_GATEWAY_TRIALS=$(or $(TRIALS),60) ROOTD_GATEWAY_LOSS=$(or $(LOSS),1h) ROOTD_GATEWAY_OUTAGE=$(or $(OUTAGE),10m) \
 		ROOTD_GATEWAY_FAULTS=$(or $(FAULTS),200) ROOTD_GATEWAY_SEED=$(or $(SEED),1) \
-		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run 'TestGateway|TestExitNode' -v
+		$(TEST) ./cmd/internal/lab/e2e -timeout 0 -parallel 1 -run 'TestGateway|TestExitNode' -v
 
 .PHONY: policylab
 policylab: ## Compare random policies with real clients behind NAT, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [POLICIES=200]

@@ -38,6 +38,8 @@ const (
 	networkSize, otherNetworkSize = 10_000, 100
 	// settleFor is the time between the start of the last device and the measurement, in which the server writes them to its log.
 	settleFor = 2 * tickEvery
+	// rollCallFor is how long rootd searches a new network for devices that have not asked yet. That work is no part of the mix.
+	rollCallFor = 70 * time.Second
 	// stalledAfter is the time without a device that gets ready, after which a run fails.
 	stalledAfter = time.Minute
 	// maxLag is the delay of the load at which a run fails. The server would take all paths for broken.
@@ -144,7 +146,11 @@ func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Wri
 	}
 	r.report("all devices are served after %.0f s", r.fleet.now.Seconds())
 	r.fleet.pairs = m.partners
-	if err := r.fleet.play(ctx, settleFor); err != nil {
+	settle := settleFor
+	if m.network && !s.isOther {
+		settle = max(settle, rollCallFor-r.fleet.now)
+	}
+	if err := r.fleet.play(ctx, settle); err != nil {
 		return nil, err
 	}
 	if !c.restart {

@@ -45,6 +45,7 @@ const (
 
 func inOffice(t *testing.T, f func(*office)) {
 	t.Helper()
+	t.Parallel() // real clients mostly wait for their timers
 	clients := testenv.ZeroTier(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")

@@ -40,7 +40,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl network create", before: "rootctl network delete home --yes", keep: "NETWORK-ID=[0-9a-f]{16}"},
 			{at: "sudo zerotier-cli join", on: "laptop", until: "200 join"},
 			{at: "sudo rootctl network device list", on: "fra1", do: func(r *reader) { r.ask("8a1b2c3d4e", "77aa00bb11") }},
-			{at: "sudo rootctl network device list home --offline-for", replace: []string{"--watch", "--watch & sleep 1; kill $!"}},
+			{at: "sudo rootctl network device list home --watch", replace: []string{"--watch", "--watch & sleep 1; kill $!"}},
 			{at: "# home.rules", save: "/release/home.rules", before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop"},
 			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
 				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},

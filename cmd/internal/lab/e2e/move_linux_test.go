@@ -112,6 +112,7 @@ func (c *container) controller(path, body string) map[string]any {
 // withRealClients runs f in a namespace, with a member at 10.92.0.254.
 func withRealClients(t *testing.T, f func(b binaries, m *procs.Member, zerotier, other string)) {
 	t.Helper()
+	t.Parallel() // real clients mostly wait for their timers
 	clients := testenv.ZeroTier(t)
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")

@@ -59,6 +59,7 @@ const rightsHoldWithin = 3 * time.Second
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.
 func TestPolicyOnRealClients(t *testing.T) {
+	t.Parallel()
 	testenv.ZeroTier(t)
 	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
 	if !inside {
