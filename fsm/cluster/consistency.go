@@ -126,7 +126,7 @@ type ConsistencyChecker struct {
 
 	// These belong to the goroutine of run.
 	turn   int      // of the spot checks
-	epochs []uint16 // of the members, when all were last asked
+	epochs []uint16 // of the members, when all that are up last answered
 }
 
 func newConsistencyChecker(c *Cluster) *ConsistencyChecker {
@@ -259,6 +259,9 @@ func (c *ConsistencyChecker) check(ctx context.Context) verdict {
 	for _, r := range c.askAll(ctx, state) {
 		if r.err != nil {
 			repairs[r.member.ID] = c.repairOf(r.member.ID)
+			if r.member.Status == fsm.StatusUp {
+				c.epochs = nil // it may have a repair to report, so the next check asks all again
+			}
 			continue
 		}
 		repairs[r.member.ID] = r.answer.Repair

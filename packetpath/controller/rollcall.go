@@ -51,7 +51,8 @@ func (c *Controller) rollCall(ctx context.Context) {
 			for n := range nets.Networks() {
 				c.callDevices(ctx, nets, n.ID, (*device).dueQuiet)
 			}
-			nextQuiet = began.Add(max(quietEvery, min(20*time.Since(began), rollCallFor/2)))
+			// This search never ends, so it gets only 0.5 % of a processor, as long as no device has to wait too long for it.
+			nextQuiet = began.Add(max(quietEvery, min(200*time.Since(began), rollCallFor/2)))
 		}
 	}
 }
