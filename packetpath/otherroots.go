@@ -97,6 +97,14 @@ func (o *watchedRoot) needsRetry() bool {
 	return o.retries() || o.Verdict == RootWell && o.mayBeNewLoss()
 }
 
+// lastAnswerMs returns when any address last gave a complete answer.
+func (b *rootWatch) lastAnswerMs() (last int64) {
+	for _, o := range b.all {
+		last = max(last, o.goodMs)
+	}
+	return last
+}
+
 // rootEvent is a packet of another root, on its way from a worker to the maintenance loop.
 type rootEvent struct {
 	kind  rootEventKind

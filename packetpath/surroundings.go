@@ -128,6 +128,7 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 	}
 	state := r.view.State()
 	up, apart := 1, 0
+	canAsk := state.Feature() >= witnessLevel && !mayBeCutOff(othersUp(state, r.member), w.around, l.roots.lastAnswerMs(), w.now)
 	for i := range state.Members {
 		m := &state.Members[i]
 		if m.ID == r.member || m.Status != fsm.StatusUp {
@@ -145,7 +146,7 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 		s := silence{ticks: l.silentTicks[m.ID]}
 		if r.hearing != nil {
 			s.mayBeLoss, s.witnessed = r.hearing.MayBeLoss(uint16(m.ID)), r.hearing.Witnessed(uint16(m.ID))
-			s.othersAsked = state.Feature() >= witnessLevel
+			s.othersAsked = canAsk
 		}
 		if s.isApart() {
 			apart++
@@ -155,6 +156,21 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 		}
 	}
 	return 2*apart >= up
+}
+
+func othersUp(state *fsm.State, self table.MemberID) (n int) {
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID != self && m.Status == fsm.StatusUp {
+			n++
+		}
+	}
+	return n
+}
+
+// mayBeCutOff reports whether the other root has fallen silent together with all other members. The verdict on that root takes a moment
+// longer. Until then this member does not step back, and its offer would take a device that it cannot serve from a member that lives.
+func mayBeCutOff(othersUp int, around *surroundings, rootAnsweredMs, now int64) bool {
+	return len(around.silent) >= othersUp && around.hasOtherRoot() && now-rootAnsweredMs > memberSilentAfter.Milliseconds()
 }
 
 // hasReturned reports whether this process has begun another epoch. All its attachments have ended with the one before.
