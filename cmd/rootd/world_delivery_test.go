@@ -47,6 +47,7 @@ type deliveryModel struct {
 	via      map[netip.Prefix]netip.Addr
 	switched map[netip.Prefix][]time.Time
 	causes   map[*laptop][]time.Time
+	restarts []time.Time // when members were started again
 	arrivals []arrival
 	heldMTU  map[*laptop]uint64
 	history  []string
@@ -119,6 +120,8 @@ type arrival struct {
 	device *laptop
 	isPush bool
 	lost   []netip.Prefix // routes that it has taken away, although they were right
+
+	replacesOld bool // the certificate of the device was due for a renewal
 }
 
 // record is called with the lock of the device held.
@@ -127,6 +130,7 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 	defer m.mu.Unlock()
 	m.heldMTU[u] = config.Uint("mtu")
 	a := arrival{at: time.Now(), device: u, isPush: isPush}
+	a.replacesOld = a.at.UnixMilli()-u.issued > u.window*3/16 // the shortest time for which a member uses a certificate
 	next := kernelRoutes{via: u.routes.via}
 	next.configure(config)
 	// A request names its routes only by a digest. So a member cannot tell which of them are stale, and removes all.
@@ -151,7 +155,8 @@ func (m *deliveryModel) judgeArrivals() {
 			return slices.ContainsFunc(causes, func(cause time.Time) bool { return a.at.Sub(cause) >= -modelLag && a.at.Sub(cause) <= within })
 		}
 		at := a.at.Format(time.TimeOnly)
-		if a.isPush && !follows(m.causes[a.device], pushWithin) {
+		isRenewal := a.replacesOld && follows(m.restarts, pushWithin) // a member that starts calls its devices, and renews old certificates
+		if a.isPush && !isRenewal && !follows(m.causes[a.device], pushWithin) {
 			m.Errorf("%s: device %d gets a push without a reason", at, a.device.n)
 		}
 		for _, target := range a.lost {
@@ -229,6 +234,9 @@ func (m *deliveryModel) restart(h *host) {
 	time.Sleep(time.Second)
 	h.kill()
 	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
+	m.mu.Lock()
+	m.restarts = append(m.restarts, time.Now())
+	m.mu.Unlock()
 	h.start()
 	m.settle()
 	for _, u := range m.users {
