@@ -32,6 +32,8 @@ const (
 	switchWithin = 75 * time.Second
 	// pushWithin is how long after its cause a push may come: it may wait for a request, and is then retried.
 	pushWithin = 3 * time.Minute
+	// renewalRetries is how long a member repeats a renewal that the device has not confirmed.
+	renewalRetries = 40 * time.Second
 	// modelLag is how much later than a device the model may learn that a gateway has failed or returned.
 	modelLag = 200 * time.Millisecond
 )
@@ -42,15 +44,16 @@ type deliveryModel struct {
 	rnd  *rand.Rand
 	loss atomic.Int32 // percent, for users
 
-	mu       sync.Mutex // guards the following
-	mtu      uint64
-	via      map[netip.Prefix]netip.Addr
-	switched map[netip.Prefix][]time.Time
-	causes   map[*laptop][]time.Time
-	restarts []time.Time // when members were started again
-	arrivals []arrival
-	heldMTU  map[*laptop]uint64
-	history  []string
+	mu        sync.Mutex // guards the following
+	mtu       uint64
+	via       map[netip.Prefix]netip.Addr
+	switched  map[netip.Prefix][]time.Time
+	causes    map[*laptop][]time.Time
+	restarted time.Time             // when a member was last started again
+	renewals  map[*laptop]time.Time // when the last renewal of old certificates arrived
+	arrivals  []arrival
+	heldMTU   map[*laptop]uint64
+	history   []string
 }
 
 func newDeliveryModel(o *office) *deliveryModel {
@@ -58,6 +61,7 @@ func newDeliveryModel(o *office) *deliveryModel {
 		office: o, rnd: rand.New(rand.NewPCG(o.seed, 69)), mtu: vl2.DefaultMTU,
 		via:      map[netip.Prefix]netip.Addr{officeSubnet.Target: {}, behindGateways: o.addressOf(o.pi1)},
 		switched: map[netip.Prefix][]time.Time{}, causes: map[*laptop][]time.Time{}, heldMTU: map[*laptop]uint64{},
+		renewals: map[*laptop]time.Time{},
 	}
 	losses := rand.New(rand.NewPCG(o.seed, 70))
 	o.dropAlso(func(from, to netip.Addr) bool {
@@ -121,7 +125,7 @@ type arrival struct {
 	isPush bool
 	lost   []netip.Prefix // routes that it has taken away, although they were right
 
-	replacesOld bool // the certificate of the device was due for a renewal
+	isRenewal bool // of certificates that have become old, or a retry of that
 }
 
 // record is called with the lock of the device held.
@@ -130,7 +134,10 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 	defer m.mu.Unlock()
 	m.heldMTU[u] = config.Uint("mtu")
 	a := arrival{at: time.Now(), device: u, isPush: isPush}
-	a.replacesOld = a.at.UnixMilli()-u.issued > u.window*3/16 // the shortest time for which a member uses a certificate
+	if isPush && m.isDueForRenewal(u) {
+		m.renewals[u] = a.at
+	}
+	a.isRenewal = a.at.Sub(m.renewals[u]) <= renewalRetries
 	next := kernelRoutes{via: u.routes.via}
 	next.configure(config)
 	// A request names its routes only by a digest. So a member cannot tell which of them are stale, and removes all.
@@ -147,6 +154,13 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 	m.arrivals = append(m.arrivals, a)
 }
 
+// isDueForRenewal reports whether a member may call a device, and find its certificates old. A member calls the devices that have not
+// asked it: after a restart or a failover, or if requests were lost.
+func (m *deliveryModel) isDueForRenewal(u *laptop) bool {
+	isOld := time.Now().UnixMilli()-u.issued > u.window*3/16 // the shortest time for which a member uses a certificate
+	return isOld && (time.Since(m.restarted) <= pushWithin || time.Since(u.last) > time.Minute)
+}
+
 func (m *deliveryModel) judgeArrivals() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -155,8 +169,7 @@ func (m *deliveryModel) judgeArrivals() {
 			return slices.ContainsFunc(causes, func(cause time.Time) bool { return a.at.Sub(cause) >= -modelLag && a.at.Sub(cause) <= within })
 		}
 		at := a.at.Format(time.TimeOnly)
-		isRenewal := a.replacesOld && follows(m.restarts, pushWithin) // a member that starts calls its devices, and renews old certificates
-		if a.isPush && !isRenewal && !follows(m.causes[a.device], pushWithin) {
+		if a.isPush && !a.isRenewal && !follows(m.causes[a.device], pushWithin) {
 			m.Errorf("%s: device %d gets a push without a reason", at, a.device.n)
 		}
 		for _, target := range a.lost {
@@ -235,7 +248,7 @@ func (m *deliveryModel) restart(h *host) {
 	h.kill()
 	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
 	m.mu.Lock()
-	m.restarts = append(m.restarts, time.Now())
+	m.restarted = time.Now()
 	m.mu.Unlock()
 	h.start()
 	m.settle()
