@@ -310,7 +310,9 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 		p.decide(ctx, others, stats.LastIndex, time.Since(began) > startWait, alone)
 	}
 	others = slices.DeleteFunc(others, func(o *other) bool { return !o.answered && !slices.Contains(up, o.id) })
-	p.rounds.calm = running && p.flag(&p.active) && !p.hasProblem() && p.areUsual(others, stats.LastIndex)
+	// Only decide ends the state of an old copy. The others may have forgotten the index that this member still has to reach.
+	isWell := running && p.flag(&p.active) && !p.flag(&p.mayLag) && !p.hasProblem()
+	p.rounds.calm = isWell && p.areUsual(others, stats.LastIndex)
 }
 
 // reportTo calls some members, and reports whether all their answers are as usual.

@@ -35,7 +35,8 @@ type presenceSigns struct {
 
 // next returns the members that get a report now, or all = true.
 //
-// A member that is not up may know this one only at an address that it cannot reach, such as a private one. Only a report tells it the others.
+// A member that is not up may know this one only at an address that it cannot reach, such as a private one. Only a report tells it the
+// other addresses.
 func (r *presenceRounds) next(s presenceSigns) (some []table.MemberID, all bool) {
 	grown := s.change != r.change
 	r.change = s.change
