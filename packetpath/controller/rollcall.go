@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -29,6 +30,7 @@ const (
 // rollCall calls silent devices, until ctx ends.
 func (c *Controller) rollCall(ctx context.Context) {
 	var old *network.Set
+	out := c.root.Load().NewMessenger() // it sends nothing
 	var nextQuiet time.Time
 	until := map[vl2.NetworkID]time.Time{}
 	for pause := time.Duration(0); wait.For(ctx, pause) && wait.Tick(ctx, rollCallEvery); {
@@ -44,12 +46,12 @@ func (c *Controller) rollCall(ctx context.Context) {
 		}
 		maps.DeleteFunc(until, func(_ vl2.NetworkID, end time.Time) bool { return began.After(end) })
 		for id := range until {
-			c.callDevices(ctx, nets, id, (*device).dueFirst)
+			c.callDevices(ctx, out, nets, id, (*device).dueFirst)
 		}
 		pause = 20 * time.Since(began) // at most 5 % of a processor, however many devices there are
 		if began = time.Now(); !began.Before(nextQuiet) {
 			for n := range nets.Networks() {
-				c.callDevices(ctx, nets, n.ID, (*device).dueQuiet)
+				c.callDevices(ctx, out, nets, n.ID, (*device).dueQuiet)
 			}
 			// This search never ends, so it gets only 0.5 % of a processor, as long as no device has to wait too long for it.
 			nextQuiet = began.Add(max(quietEvery, min(200*time.Since(began), rollCallFor/2)))
@@ -74,7 +76,9 @@ func (d *device) dueQuiet(now int64) bool {
 }
 
 // callDevices calls the devices of a network that are attached here and due.
-func (c *Controller) callDevices(ctx context.Context, nets *network.Set, id vl2.NetworkID, due func(*device, int64) bool) {
+func (c *Controller) callDevices(
+	ctx context.Context, out *packetpath.Messenger, nets *network.Set, id vl2.NetworkID, due func(*device, int64) bool,
+) {
 	now, root := c.steady(), c.root.Load()
 	for d := range nets.Devices(id) {
 		if !d.Authorized || !d.HasKey || !root.Reaches(d.Address) {
@@ -82,7 +86,11 @@ func (c *Controller) callDevices(ctx context.Context, nets *network.Set, id vl2.
 		}
 		k := deviceKey{id, d.Address}
 		seen := c.devices.get(k)
-		if seen.routes.Load() == nil {
+		switch {
+		case seen.routes.Load() != nil:
+		case out.IsElsewhere(d.Address): // its requests go there, so this time does not count as a wait for one
+			seen.unknownSince.Store(0)
+		default:
 			seen.unknownSince.CompareAndSwap(0, now)
 		}
 		if !due(seen, now) {
@@ -132,7 +140,8 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	}
 	key := deviceKey{n.ID, record.Address}
 	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
-	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
+	hasJustAsked := now-seen.configured.Load() < staleAsksWithin // the answer to that request has crossed the answer to the call
+	if !hasJustAsked && seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
 		c.deliveries.toDevice(key, reasonRenewal, 0, time.Now())
 	}
 }
