@@ -49,7 +49,7 @@ type deliveryModel struct {
 	via       map[netip.Prefix]netip.Addr
 	switched  map[netip.Prefix][]time.Time
 	causes    map[*laptop][]time.Time
-	restarted time.Time             // when a member was last started again
+	restarted time.Time             // when the last restart of a member began
 	renewals  map[*laptop]time.Time // when the last renewal of old certificates arrived
 	arrivals  []arrival
 	heldMTU   map[*laptop]uint64
@@ -245,11 +245,11 @@ func (m *deliveryModel) restart(h *host) {
 		g.use(other)
 	}
 	time.Sleep(time.Second)
-	h.kill()
-	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
 	m.mu.Lock()
 	m.restarted = time.Now()
 	m.mu.Unlock()
+	h.kill()
+	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
 	h.start()
 	m.settle()
 	for _, u := range m.users {
