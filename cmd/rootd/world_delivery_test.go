@@ -50,7 +50,7 @@ type deliveryModel struct {
 	switched  map[netip.Prefix][]time.Time
 	causes    map[*laptop][]time.Time
 	restarted time.Time             // when the last restart of a member began
-	renewals  map[*laptop]time.Time // when the last renewal of old certificates arrived
+	renewals  map[*laptop]time.Time // when old certificates were last replaced
 	arrivals  []arrival
 	heldMTU   map[*laptop]uint64
 	history   []string
@@ -134,7 +134,7 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 	defer m.mu.Unlock()
 	m.heldMTU[u] = config.Uint("mtu")
 	a := arrival{at: time.Now(), device: u, isPush: isPush}
-	if isPush && m.isDueForRenewal(u) {
+	if m.isDueForRenewal(u) { // the answer to a request may also overtake such a push
 		m.renewals[u] = a.at
 	}
 	a.isRenewal = a.at.Sub(m.renewals[u]) <= renewalRetries

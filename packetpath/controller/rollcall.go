@@ -140,8 +140,7 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	}
 	key := deviceKey{n.ID, record.Address}
 	c.passReminder(reminder{deviceKey: key, routine: now-before < onlineFor})
-	hasJustAsked := now-seen.configured.Load() < staleAsksWithin // the answer to that request has crossed the answer to the call
-	if !hasJustAsked && seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
+	if seen.needsRenewal(held, c.clock.peek()-maxAge(n, record.Address)) {
 		c.deliveries.toDevice(key, reasonRenewal, 0, time.Now())
 	}
 }
