@@ -28,6 +28,7 @@ func TestOneMemberLogGrowsOverTCP(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		t.Cleanup(tr.CloseStreams) // Close leaves the connections in the pool open, and the goroutines at their other ends
 		return tr
 	}
 	slow := func(tr raft.Transport) func(*replica.Options) {
