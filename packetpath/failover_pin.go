@@ -92,8 +92,8 @@ func (c *Failover) pin(o strandedPeer) {
 	}
 }
 
-// pinOtherFamily handles a peer whose other address family is attached here: it makes the client drop its path to the failed member. Otherwise the
-// client prefers that path until it has been silent for 19 s.
+// pinOtherFamily handles a peer whose other address family is attached here: it makes the client drop its path to the failed member.
+// Otherwise the client prefers that path until it has been silent for 19 s.
 func (c *Failover) pinOtherFamily(o strandedPeer) {
 	w := c.w
 	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
@@ -127,8 +127,8 @@ func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoint
 	return endpoints
 }
 
-// selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths of lower
-// priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
+// selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths
+// of lower priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
 // endpoints from all its sockets, and adds them as further paths.
 func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, offered []netip.AddrPort) {
 	var space [6]vl1.DirectPath
@@ -136,7 +136,8 @@ func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, o
 	for _, ep := range gone {
 		paths = append(paths, redirectPath(ep))
 	}
-	if paths = append(paths, redirectPath(to)); len(gone) > 0 {
+	paths = append(paths, redirectPath(to))
+	if len(gone) > 0 {
 		paths = append(paths, redirectPath(to))
 	}
 	for _, endpoint := range offered {
@@ -160,7 +161,8 @@ func (c *Failover) settle(state *fsm.State, o strandedPeer) {
 			reported = true
 		}
 	}
-	if o.due = c.w.now + failoverTick.Milliseconds(); !reported && c.w.now-o.since < settleFor {
+	o.due = c.w.now + failoverTick.Milliseconds()
+	if !reported && c.w.now-o.since < settleFor {
 		c.settling.push(o)
 	}
 }

@@ -79,7 +79,8 @@ func (c *Failover) sendPush(o *strandedPeer, try int, near *path, via []netip.Ad
 	w := c.w
 	if near != nil {
 		v6 := !near.addr.Addr().Is4()
-		p := w.failoverRedirect(o.peer, [2]bool{!v6, v6}, near, c.gone(o)) // on this path, a second endpoint would make the peer drop the first one
+		onlyThisFamily := [2]bool{!v6, v6} // on this path, a second endpoint would make the peer drop the first one
+		p := w.failoverRedirect(o.peer, onlyThisFamily, near, c.gone(o))
 		if p != nil {
 			p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
 			w.sealWith(near.origin, key, vl1.SuiteSalsa, p)

@@ -114,8 +114,8 @@ func (c *Failover) awaited() map[vl1.Address]bool {
 	return all
 }
 
-// arrivedAfter returns the failure of each peer that has arrived, and waits for the last steps of its failover. Those may take half a minute.
-// Meanwhile the peer can go to another member, and lose that one, too.
+// arrivedAfter returns the failure of each peer that has arrived, and waits for the last steps of its failover. Those may take half a
+// minute. Meanwhile the peer can go to another member, and lose that one, too.
 func (c *Failover) arrivedAfter() map[vl1.Address]*FailoverReport {
 	all := map[vl1.Address]*FailoverReport{}
 	for _, q := range []fifo{c.settling, c.blocked, c.pinning} {

@@ -40,7 +40,8 @@ func (w *worker) noteHello(s *session, at *path) {
 	if isUnexpected {
 		p.unexpectedMs.Store(w.now)
 	}
-	// All sockets send the same packet. If its first copy is not on the path in use, the others count as replays, and a new port is not seen.
+	// All sockets send the same packet. If its first copy is not on the path in use, the others count as replays, and a new port is not
+	// seen.
 	mayHaveNewPort := !at.confirmed.Load() || at != inUse
 	if mayHaveNewPort && w.now-p.unexpectedMs.Swap(0) < sameHello {
 		w.retestPartners(s)

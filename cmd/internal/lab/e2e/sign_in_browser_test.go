@@ -101,7 +101,8 @@ func TestSignInInBrowser(t *testing.T) {
 		t.Errorf("the end has not moved:\n%s", after)
 	}
 	do("log out, and in to the console", chromedp.Navigate(pages), chromedp.Click(".who summary"), chromedp.Click(".who button"),
-		chromedp.WaitReady("input[value=console]"), chromedp.Click("form button"), chromedp.WaitVisible(`input[aria-label="Select laptop"]`))
+		chromedp.WaitReady("input[value=console]"), chromedp.Click("form button"),
+		chromedp.WaitVisible(`input[aria-label="Select laptop"]`))
 	output, code := s.testsSignIn(func(link string) { do("test the sign-in", chromedp.Navigate(link), chromedp.WaitVisible(".note")) })
 	if !regexp.MustCompile(`home +group staff +yes`).MatchString(output) || code != 0 {
 		t.Errorf("rootctl sign-in test ends with %d:\n%s", code, output)
