@@ -26,6 +26,9 @@ const (
 	staleAsksWithin = 6000
 	// anyAsksWithin is the same for any device that is not in low-bandwidth mode.
 	anyAsksWithin = askEvery + staleAsksWithin
+	// requestArrivesWithin is how long a member waits for the request of such a device. The device repeats a request that is lost, and the
+	// member removes its routes if none arrives.
+	requestArrivesWithin = anyAsksWithin + 5*staleAsksWithin
 	// lowBandwidthAsksWithin is the same for those in low-bandwidth mode.
 	lowBandwidthAsksWithin = 65 * askEvery
 )
@@ -189,7 +192,7 @@ func presume(wanted []vl2.Route, earlier [][]vl2.Route, isSettled bool, unknownF
 	case isSettled:
 		k.awaitsRequest = unknownFor < staleAsksWithin
 	default:
-		k.routes, k.awaitsRequest = nil, unknownFor < anyAsksWithin
+		k.routes, k.awaitsRequest = nil, unknownFor < requestArrivesWithin
 	}
 	return k
 }

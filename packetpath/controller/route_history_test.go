@@ -23,7 +23,8 @@ func TestPresume(t *testing.T) {
 		{"a further route", a + ", " + lan, a, true, staleAsksWithin, a + ", " + lan},
 		{"its gateway has just changed", b + ", " + lan, a + ", " + lan, true, 0, lan},
 		{"it may have another gateway", a, "", false, anyAsksWithin - 1, waits},
-		{"and does not ask", a, "", false, anyAsksWithin, ""},
+		{"and its request may have been lost", a, "", false, anyAsksWithin + 3*staleAsksWithin, waits},
+		{"and does not ask", a, "", false, requestArrivesWithin, ""},
 	} {
 		wanted := routesOfText(t, c.wanted)
 		var earlier [][]vl2.Route
