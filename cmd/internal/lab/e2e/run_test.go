@@ -100,6 +100,9 @@ var knownFaults = []struct{ file, old, new string }{
 	{"fsm/build/build.go", fmt.Sprintf("const FeatureLevel = %d\n", build.FeatureLevel), "const FeatureLevel = 3\n"},
 	// A change whose answer is lost is proposed again.
 	{"fsm/replica/retry.go", "r.retry(ctx, c.Kind(), false,", "r.retry(ctx, c.Kind(), true,"},
+	// A follower forwards a change without asking the leader first. Otherwise it loses the answer to that question, and only a change that
+	// is under way when the fault begins can be proposed twice.
+	{"fsm/cluster/change.go", "for l.syncForRequest(ctx) != nil {", "for false {"},
 	// A change that was merged with an old state is accepted.
 	{"fsm/network/downgrade.go", "plain.Set |= NetworkRevision\n", "\n"},
 }
