@@ -136,12 +136,12 @@ func TestCommandsAtAMemberWithoutTheirRoutes(t *testing.T) {
 	}
 }
 
-// TestCommandsAcrossVersions leaves out the commands with notes and owners, which the release does not have.
-func TestCommandsAcrossVersions(t *testing.T) {
+// TestCommandsBesideRelease leaves out the commands with notes and owners, which the release does not have.
+func TestCommandsBesideRelease(t *testing.T) {
 	t.Parallel()
 	release := os.Getenv("ROOTD_RELEASE")
 	if release == "" {
-		t.Skip("needs the directory with the programs of the last release in ROOTD_RELEASE")
+		t.Skip("needs the programs of a release: make upgrade-from")
 	}
 	s := newSite(t, 1)
 	old := newFleet(t, filepath.Join(release, "rootd"), func(m *procs.Member) { m.TCP = freePort(t).String() })

@@ -50,7 +50,7 @@ func TestWhyBesideRelease(t *testing.T) {
 	t.Parallel()
 	release := os.Getenv("ROOTD_RELEASE")
 	if release == "" {
-		t.Skip("needs the directory with the programs of release 0.4 in ROOTD_RELEASE")
+		t.Skip("needs the programs of a release: make upgrade-from")
 	}
 	bin, inside := buildForWhy(t)
 	if !inside {
