@@ -80,8 +80,8 @@ nightly: ## Run all tests, and the checks that are too slow for .ci/run; .ci/nig
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
 .PHONY: test-all
-test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m]
-	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel 4 -timeout $(or $(TIMEOUT),40m) $(PKGS)
+test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
+	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel $(or $(PARALLEL),4) -timeout $(or $(TIMEOUT),40m) $(PKGS)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones

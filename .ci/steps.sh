@@ -5,27 +5,24 @@ exec </dev/null
 export CI=${CI:-true}
 export CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -gcflags=all=-dwarf=false" # as in the Makefile, so all steps share compiled packages
 
-names=() results=() seconds=() failures=0
 last_words="" # finish prints them below the summary
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
 
 # step NAME COMMAND…: runs the command and notes how it ended. All steps run, even after a failure.
+# The note is a line in a file, so that steps can also run in subshells.
 step() {
-  local name=$1 began=$SECONDS rc=0
+  local name=$1 began=$SECONDS rc=0 result=ok
   shift
   printf '\n=== %s\n' "$name"
   "$@" > >(tee "$logs/$name") 2>&1 || rc=$?
   timeout 5 tail --pid=$! -f /dev/null || true # tee writes the rest, unless something that still runs holds it open
-  names+=("$name") seconds+=($((SECONDS - began)))
   if ((rc != 0)); then
-    results+=("FAILED ($rc)")
-    failures=$((failures + 1))
+    result="FAILED ($rc)"
   elif grep -q '^warning: ' "$logs/$name"; then
-    results+=("ok, with a warning")
-  else
-    results+=(ok)
+    result="ok, with a warning"
   fi
+  printf '%s\t%d\t%s\n' "$name" $((SECONDS - began)) "$result" >>"$logs/results"
 }
 
 # have PROGRAM…: succeeds if one of the programs is installed.
@@ -75,18 +72,21 @@ clean_tree() {
 
 # finish NAME: prints the summary, and exits with 1 if a step failed.
 finish() {
-  local i
+  local name seconds result steps=0 failed=()
   printf '\n%-20s %8s  %s\n' STEP SECONDS RESULT
-  for i in "${!names[@]}"; do printf '%-20s %8d  %s\n' "${names[i]}" "${seconds[i]}" "${results[i]}"; done
+  while IFS=$'\t' read -r name seconds result; do
+    printf '%-20s %8d  %s\n' "$name" "$seconds" "$result"
+    steps=$((steps + 1))
+    [[ $result == ok* ]] || failed+=("$name")
+  done <"$logs/results"
 
   # What failed stands at the end, too: logs are often cut in the middle.
   local causes='^not formatted|^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
   causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot |^seed [0-9]+:|^faultlab: '
-  for i in "${!names[@]}"; do
-    [[ ${results[i]} == ok* ]] || printf '\n=== %s failed\n%s\n' "${names[i]}" \
-      "$(grep -E -A 3 "$causes" "$logs/${names[i]}" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
+  for name in "${failed[@]}"; do
+    printf '\n=== %s failed\n%s\n' "$name" "$(grep -E -A 3 "$causes" "$logs/$name" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
   done
   [[ -z $last_words ]] || printf '\n%s\n' "$last_words"
-  printf '\n%s: %d steps, %d failing, %d s\n' "$1" "${#names[@]}" "$failures" "$SECONDS"
-  exit $((failures > 0))
+  printf '\n%s: %d steps, %d failing, %d s\n' "$1" "$steps" "${#failed[@]}" "$SECONDS"
+  exit $((${#failed[@]} > 0))
 }
