@@ -14,6 +14,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -54,7 +55,7 @@ func (r *repeated) Read(b []byte) (int, error) {
 type probeResult struct {
 	refusal         *Error
 	read, allocated int
-	took            time.Duration
+	took            time.Duration // of the processor, which a busy machine does not change
 }
 
 // send passes the probe through the gate. There is no source, so nothing else can refuse it.
@@ -73,12 +74,19 @@ func (p *probe) send(ctx context.Context) (o probeResult) {
 	})
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	began := time.Now()
+	began := processorTime()
 	mux.ServeHTTP(httptest.NewRecorder(), req)
-	o.took = time.Since(began)
+	o.took = processorTime() - began
 	runtime.ReadMemStats(&after)
 	o.read, o.allocated = body.read, int(after.TotalAlloc-before.TotalAlloc)
 	return o
+}
+
+// processorTime returns how long this process has computed.
+func processorTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for wrong arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 const tooLarge = "at ten times its limit"

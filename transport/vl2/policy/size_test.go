@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -143,6 +144,8 @@ func TestNoTextTakesMuchMemory(t *testing.T) {
 
 // peakHeap returns by how much the live heap grows while f runs.
 func peakHeap(f func()) (peak int64) {
+	// f also runs between a collection and the reading, for long if there is only one processor. This limits its garbage meanwhile.
+	defer debug.SetGCPercent(debug.SetGCPercent(25))
 	live := func() int64 {
 		var stats runtime.MemStats
 		runtime.GC()
