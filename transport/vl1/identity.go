@@ -1,6 +1,7 @@
 package vl1
 
 import (
+	"context"
 	"crypto/sha512"
 	"encoding/binary"
 	"encoding/hex"
@@ -273,8 +274,14 @@ func (h *Hasher) Validate(id *Identity) error {
 }
 
 // Generate creates a new identity. It takes about 15 hashes.
-func (h *Hasher) Generate() (*SecretIdentity, error) {
+func (h *Hasher) Generate() (*SecretIdentity, error) { return h.GenerateContext(context.Background()) }
+
+// GenerateContext is [Hasher.Generate], and gives up when ctx ends. The number of hashes is random, so a slow machine can need seconds.
+func (h *Hasher) GenerateContext(ctx context.Context) (*SecretIdentity, error) {
 	for {
+		if err := ctx.Err(); err != nil {
+			return nil, fmt.Errorf("generate identity: %w", err)
+		}
 		kp, err := generateKeyPair()
 		if err != nil {
 			return nil, fmt.Errorf("generate identity: %w", err)

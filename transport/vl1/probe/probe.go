@@ -61,11 +61,11 @@ func (g *Prober) UseIdentity(id *vl1.SecretIdentity) {
 	g.id = id
 }
 
-func (g *Prober) identity() (*vl1.SecretIdentity, error) {
+func (g *Prober) identity(ctx context.Context) (*vl1.SecretIdentity, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.id == nil {
-		id, err := vl1.NewHasher().Generate()
+		id, err := vl1.NewHasher().GenerateContext(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -133,7 +133,7 @@ type conversation struct {
 }
 
 func (g *Prober) open(ctx context.Context, root vl1.Identity, at netip.AddrPort) (*conversation, error) {
-	self, err := g.identity()
+	self, err := g.identity(ctx)
 	if err != nil {
 		return nil, err
 	}

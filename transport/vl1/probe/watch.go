@@ -26,7 +26,7 @@ const (
 // Check is a quick [Prober.Hello]. A root answers one HELLO a second to each socket, so each repetition has a socket of its own. The error
 // wraps [ErrNoRoute] if this machine cannot send there.
 func (g *Prober) Check(ctx context.Context, root vl1.Identity, at netip.AddrPort) error {
-	if _, err := g.identity(); err != nil { // before the time counts
+	if _, err := g.identity(ctx); err != nil { // before the time counts
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)

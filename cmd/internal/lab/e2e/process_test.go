@@ -24,8 +24,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// grace is how long rootd may take to shut down.
-const grace = 10 * time.Second
+// grace is how long rootd may take to shut down, as in scripts/rootd.service. If it hangs, it ends itself sooner, with an error.
+const grace = 30 * time.Second
 
 // binaries locates the real programs that were built for a test and its subtests.
 type binaries struct{ dir string }
