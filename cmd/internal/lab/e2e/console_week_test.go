@@ -325,12 +325,11 @@ func TestWeekInBrowser(t *testing.T) {
 	bearer := s.bearer("ci", "--role", "networks")
 	s.visitor(0).gets(http.StatusOK, "", "POST /v1/invitations", `{"network": "`+s.home.String()+`", "note": "runners"}`, bearer...)
 	s.ctl("token", "create", "--note", "third machine")
-	eventually(t, "the cluster relays for the printer", func() bool {
+	eventually(t, "the list shows that the cluster relays for the printer", func() bool {
 		all[0].send(vl1.NewPacket(make([]byte, 0, 1500), 1, all[2].id.Address, all[0].id.Address, vl1.VerbEcho), vl1.SuiteSalsa)
-		relayed, err := s.Admin(1).Relayed(t.Context())
-		return err == nil && len(relayed.Devices) == 1
+		b.do(chromedp.Navigate(b.base + "/devices?search=printer"))
+		return b.evaluate(`String(document.querySelectorAll(".relayed").length)`) == "1"
 	})
-	b.do(chromedp.Navigate(b.base+"/devices?search=printer"), chromedp.WaitReady(".relayed"))
 	b.inspectPages("page", "/networks/{id}/devices/{address}", laptop, "{id}", s.home.String(), "{address}", all[0].id.Address.String(),
 		"/people/{name}", "/people/ann@example.net", "{name}", "ci")
 

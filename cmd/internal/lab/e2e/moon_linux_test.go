@@ -115,18 +115,24 @@ func (l *moonLab) runInstallCommand(c *whyClient) {
 
 var pingTime = regexp.MustCompile(`time=([0-9.]+) ms`)
 
-// roundTrip returns the median of some pings, or 0 if none is answered.
-func (l *moonLab) roundTrip(from, to *whyClient, count int) time.Duration {
+// roundTrips returns the times of the pings that are answered, the shortest first.
+func (l *moonLab) roundTrips(from, to *whyClient, count int) []time.Duration {
 	script := fmt.Sprintf("ping -n -c %d -i 0.2 -W 1 %s || true", count, to.ip)
 	var times []time.Duration
 	for _, found := range pingTime.FindAllStringSubmatch(l.sh(from.Machine, script), -1) {
 		ms, _ := strconv.ParseFloat(found[1], 64) // the pattern has only numbers
 		times = append(times, time.Duration(ms*float64(time.Millisecond)))
 	}
+	slices.Sort(times)
+	return times
+}
+
+// roundTrip returns the median of some pings, or 0 if none is answered.
+func (l *moonLab) roundTrip(from, to *whyClient, count int) time.Duration {
+	times := l.roundTrips(from, to, count)
 	if len(times) == 0 {
 		return 0
 	}
-	slices.Sort(times)
 	return times[len(times)/2]
 }
 
@@ -135,12 +141,12 @@ func (l *moonLab) settle(what string, from, to *whyClient, near bool, limit time
 	l.Helper()
 	began := time.Now()
 	for {
-		rtt := l.roundTrip(from, to, 2)
-		if rtt != 0 && (rtt < nearBelow) == near {
+		times := l.roundTrips(from, to, 5) // a busy machine delays some pings, so only the shortest one shows the path
+		if len(times) > 0 && (times[0] < nearBelow) == near {
 			break
 		}
 		if time.Since(began) > limit {
-			l.Fatalf("%s: after %v the round trip is %v\n%s\n%s", what, limit, rtt, l.cli(from, "peers"), l.cli(to, "peers"))
+			l.Fatalf("%s: after %v the round trips are %v\n%s\n%s", what, limit, times, l.cli(from, "peers"), l.cli(to, "peers"))
 		}
 	}
 	took, rtt := time.Since(began), l.roundTrip(from, to, 20)

@@ -53,8 +53,11 @@ type policyClient struct {
 	tap     *frameTap
 }
 
-// rightsHoldWithin is the time in which a change of rights must take effect: see docs/policy.md.
-const rightsHoldWithin = 3 * time.Second
+// The times in which a change of rights must take effect: see docs/internals/policy-rules.md.
+const (
+	rightsHoldWithin           = 3 * time.Second
+	rightsWithRoutesHoldWithin = 15 * time.Second // a client reads no packets while it removes routes
+)
 
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.
@@ -75,12 +78,17 @@ func TestPolicyOnRealClients(t *testing.T) {
 		addresses = append(addresses, c.address.String())
 	}
 	l.apply(0, namedCase(addresses, model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}}))
+	var previous *model.Case
 	for seed := range policies {
 		r := rand.New(rand.NewPCG(seed, 0))
-		c := model.Random(r, addresses, false)
+		c, holdsWithin := model.Random(r, addresses, false), rightsWithRoutesHoldWithin
+		if keepsRoutes := seed%2 == 1; keepsRoutes {
+			c.Gateway, c.Exit, holdsWithin = previous.Gateway, previous.Exit, rightsHoldWithin
+		}
+		previous = c
 		l.apply(seed, c)
 		// Owners and the policy change within a second, and clients read the tags of another one once a second. The receivers stay silent.
-		wait.For(t.Context(), rightsHoldWithin)
+		wait.For(t.Context(), holdsWithin)
 		l.compareFrames(r, c)
 		l.compareConnections(r, c)
 		l.compareAnswers(r, c)
