@@ -45,7 +45,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 		Example: "  rootctl restore alice.rootd --dry-run\n  rootctl restore alice.rootd\n  rootctl restore --network home --at 14:02",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && o.source.at == "" {
-				return usageError("BACKUP or --at is missing")
+				return e.missingMoment(cmd.Context(), o.networks)
 			}
 			return snapshotRestore(cmd.Context(), e, e.backupOrOwn(args), o)
 		},
@@ -108,6 +108,11 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	}
 	if len(o.networks) > 0 {
 		return restoreNetworks(ctx, e, v, plan, o)
+	}
+	if !o.readmit {
+		if err := e.refuseReadmission(ctx, v, nil); err != nil {
+			return err
+		}
 	}
 	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
 		return err
@@ -204,6 +209,11 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 		}
 		ids = append(ids, id)
 	}
+	if !o.readmit {
+		if err := e.refuseReadmission(ctx, v, ids); err != nil {
+			return err
+		}
+	}
 	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Force: o.force}
 	var err error
 	if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
@@ -232,7 +242,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 	case o.dryRun:
 		e.printf("\nNothing was changed (--dry-run).\n")
 	default:
-		e.printf("\nrestored from log index %s on: %s\n", count(plan.Networks.Index), strings.Join(plan.Networks.Voters, ", "))
+		e.printf("\nDone: restored %s, as of %s.\n", strings.Join(o.networks, ", "), exactStamp(v.Meta.Time))
 		e.printMissing(plan.Networks.Missing)
 	}
 	return nil
@@ -299,7 +309,7 @@ func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
 	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
 	e.printOpenings(r.Openings)
 	if n := r.Devices.ShutOut; n > 0 {
-		e.printf("! blocked: %s, authorized since the backup\n", plural(n, "device", "devices"))
+		e.printf("! the restore blocks %s that you authorized after the backup\n", plural(n, "device", "devices"))
 	}
 	if r.StayOut > 0 {
 		e.printf("! not authorized again: %s, blocked or forgotten since the backup; --readmit authorizes them\n", plural(r.StayOut, "device", "devices"))

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -118,6 +119,32 @@ func TestArchiveOlderThanTheSecondCluster(t *testing.T) {
 	next.awaitOutput(bob.UDP.String(), "planet", "inspect", "current")
 	next.awaitSuccess("fleet", "status")
 	next.awaitCopies(2)
+}
+
+func TestDeletedNetworkKeepsItsBlocks(t *testing.T) {
+	t.Parallel()
+	m := firstMember(t, "alice")
+	m.awaitCopies(1)
+	m.must("network", "create", "home")
+	m.must("network", "device", "authorize", "home", "1000000001", "1000000002")
+	before := backup.ExactTime(time.Now().UnixMilli())
+	m.must("network", "device", "deauthorize", "home", "1000000002")
+	m.must("network", "delete", "home", "--yes")
+	m.awaitCopies(1)
+	const refusal = "1 device that you blocked or forgot later, such as 1000000002"
+	m.refuses(refusal, "restore", "--network", "home", "--at", before, "--yes")
+	m.refuses(refusal, "restore", "--at", before, "--yes")
+	m.says("1000000002", "restore", "--network", "home", "--at", before, "--readmit", "--dry-run")
+
+	output, _ := m.run("restore", "--network", "home") // it fails, because the moment is missing
+	hint := regexp.MustCompile(`to get it back: rootctl (.*)`).FindStringSubmatch(output)
+	if hint == nil {
+		t.Fatalf("the output has no command:\n%s", output)
+	}
+	m.must(append(strings.Fields(hint[1]), "--yes")...)
+	m.hasAuthorized(firstDevice)
+	m.says("not authorized again: 1 device", "restore", "--network", "home", "--at", before, "--yes")
+	m.hasAuthorized(firstDevice)
 }
 
 func TestDeletedNetworkComesBack(t *testing.T) {
