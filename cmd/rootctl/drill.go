@@ -302,7 +302,7 @@ func (d *drilled) print(e *env, withChanges bool) {
 		rpo = "its last change is " + span(s(d.RPO)) + " old"
 	}
 	e.fields(
-		"Drill", "passed: "+plural(d.Members, "member has", "members have")+" what the backup has",
+		"Drill", "passed: "+plural(d.Members, "member", "members")+" of a temporary cluster got the state of the backup",
 		"Backup", fmt.Sprintf("%s of %s, index %d, %s", d.File, stamp(d.Meta.Created), d.Meta.Index, plural(d.Meta.Counts.Peers, "device", "devices")),
 		"Contents", d.Contents,
 		"Cluster", d.Living,

@@ -290,7 +290,7 @@ func (e *env) showFounding(f *restored) error {
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return
 		}
-		e.printf("\nDone: %s contains the first member of epoch %s.\n\nNext:\n", f.DataDir, f.Next)
+		e.printf("\nDone: the cluster is restored in %s, and this machine is its only member.\n\nNext:\n", f.DataDir)
 		if f.Running {
 			e.printStep(1, "rootd is running as the service "+e.instance.Unit()+". Check it:", e.commandLine("status"))
 		} else {

@@ -64,7 +64,7 @@ func missingFiles(s *fsm.State, noBackups bool) (missing []string) {
 	switch store := policy.Store; {
 	case !policy.On || store == nil:
 	case !strings.HasPrefix(store.Where, "s3://"):
-		missing = append(missing, "the mount of the store: "+store.Where+" must be the same storage on this machine")
+		missing = append(missing, "the directory of the store: mount it at "+store.Where+", and let the service write there")
 	case store.Credentials == nil:
 		missing = append(missing, fmt.Sprintf("the credentials for %s, which were those of the machines: "+
 			"rootctl backup set --store %[1]s --s3-endpoint URL --s3-credentials FILE", store.Where))

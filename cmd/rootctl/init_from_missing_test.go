@@ -25,7 +25,7 @@ func TestRestoreNamesWhatIsMissing(t *testing.T) {
 		{records.GeoDatabase.Name, `{"sha256": "aa", "url": "AA=="}`, ""},
 		{records.Backups.Name, `{"on": true, "store": {"where": "s3://b/alice"}}`, "the credentials for s3://b/alice"},
 		{records.Backups.Name, `{"on": true, "store": {"where": "s3://b/alice", "credentials": "AA=="}}`, ""},
-		{records.Backups.Name, `{"on": true, "store": {"where": "/mnt/backup"}}`, "/mnt/backup must be the same storage"},
+		{records.Backups.Name, `{"on": true, "store": {"where": "/mnt/backup"}}`, "mount it at /mnt/backup"},
 		{records.UpgradeKeys.Name, string(keys), "rootctl upgrade trust " + public.String()},
 	} {
 		s := new(fsm.State)

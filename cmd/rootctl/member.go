@@ -381,6 +381,9 @@ func newLeaderPrefer(e *env) *cobra.Command {
 					return
 				}
 				e.printf("preferred leaders: %s; %s leads now\n", strings.Join(args, ", "), orDash(all.Leader))
+				if all.Leader != args[0] {
+					e.note("%s takes over when it has been healthy for ten minutes; rootctl leader transfer does it now", args[0])
+				}
 			})
 		},
 	}

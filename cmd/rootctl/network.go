@@ -215,7 +215,7 @@ func (e *env) showNetwork(n *admin.Network) {
 func gatewayState(g *admin.Gateway) string {
 	switch {
 	case !g.Returns.IsZero():
-		return fmt.Sprintf("%s since %s; its devices return at %s", g.State, stamp(g.Since), stamp(g.Returns))
+		return fmt.Sprintf("%s since %s; devices can return to it from %s", g.State, stamp(g.Since), stamp(g.Returns))
 	case !g.Since.IsZero():
 		return g.State + " since " + stamp(g.Since)
 	}
@@ -267,9 +267,10 @@ func networkFields(n *admin.Network) [][2]string {
 
 func newNetworkDelete(e *env) *cobra.Command {
 	return e.changing(&cobra.Command{
-		Use:               "delete NETWORK",
-		Short:             "Delete a network",
-		Long:              "delete removes a network with all its devices and addresses. Devices that are online lose their addresses in it at once.",
+		Use:   "delete NETWORK",
+		Short: "Delete a network",
+		Long: "delete removes a network with all its devices and addresses. Devices that are online lose their addresses in it at once.\n\n" +
+			"To undo it, rootctl restore --network NETWORK prints the command.",
 		Example:           "  rootctl network delete home",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {

@@ -123,8 +123,9 @@ func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
 
 func newDeviceDeauthorize(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "deauthorize NETWORK DEVICE...",
-		Short: "Revoke the access of devices to a network",
+		Use:        "deauthorize NETWORK DEVICE...",
+		SuggestFor: []string{"block"},
+		Short:      "Block devices: revoke their access to a network",
 		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them at once. " +
 			"They keep their names and addresses, in case you authorize them again.\n\n" +
 			"A public network keeps nobody out, so deauthorize is refused there.",

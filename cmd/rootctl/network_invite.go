@@ -113,7 +113,7 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 			e.note("note: %s", note)
 		}
 	}()
-	terms := fmt.Sprintf("%s into %s, until %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
+	terms := fmt.Sprintf("%s into %s, if it is used before %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
 	if len(v.GatewayTo) > 0 {
 		terms += ", as a gateway to " + joined(v.GatewayTo, " and ")
 	}
@@ -132,7 +132,7 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	}
 	e.printf("Invitation %s lets %s.\n", v.ID, terms)
 	if v.ForSeconds > 0 {
-		e.printf("The access of each device ends after %s.\n", admin.SecondsText(v.ForSeconds))
+		e.printf("The access of each device ends %s after it has joined.\n", admin.SecondsText(v.ForSeconds))
 	}
 	if len(v.GatewayTo) > 0 {
 		e.printf("\nOn Linux:\n\n  %s\n\n", v.Shell)

@@ -128,7 +128,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		return
 	}
 	if before != nil && before.Timestamp < p.world.Timestamp {
-		e.printf("\nplanet: version %d was published meanwhile; devices get it with the answer to their next HELLO\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d was published meanwhile; devices fetch it by themselves\n", p.world.Timestamp)
 		e.printDelta(deltaOf(before, p.world, p.root))
 	}
 	switch {

@@ -150,7 +150,8 @@ func (e *env) printRecoveryPlanetStep(n int, p *restore.Planet) {
 	case !p.Changes:
 		e.printf("  %d. Devices need no change: the planet does not change\n", n)
 	case p.Signed:
-		e.printf("  %d. Devices get the new planet (%s) from any of its roots that they still reach; the file is in the data directory\n", n, planetChange(p))
+		e.printf("  %d. Devices fetch the new planet (%s) by themselves, if a root answers at an old address.\n", n, planetChange(p))
+		e.printf("     Otherwise install the planet file of the data directory on each device\n")
 	default:
 		e.printf("  %d. Publish a planet (%s) with rootctl planet prepare, sign, publish: the signing key is not on this machine\n", n, planetChange(p))
 	}
