@@ -14,7 +14,7 @@ BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
 RELEASE  ?= e1fbaa18
-BASE     ?= df3d16cd
+BASE     ?= 522eae9c
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -222,7 +222,7 @@ bench-cluster: build ## Measure real members: packets, changes, idleness, floods
 	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
 
 .PHONY: bench-compare
-bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=df3d16cd] [ONLY=packets,writes,idle] [ROUNDS=9]
+bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=522eae9c] [ONLY=packets,writes,idle] [ROUNDS=9]
 	@$(call build-release,$(BASE)); \
 	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
