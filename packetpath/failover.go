@@ -376,8 +376,9 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 			return
 		}
 		o.blind = !listed
+		// The record is from the full backup, so the client may have a later planet that lists this member. If not, it ignores the packet.
 		// The packet may get lost while all peers arrive at once. Also, clients before 1.6.3 wait until the old path is silent.
-		direct = listed && (try == 0 || try == 2 || try == 3)
+		direct = try == 0 || try == 2 || try == 3
 	}
 	if o.stuck = alone; o.stuck && !direct && try > 0 {
 		c.wait(o, try)

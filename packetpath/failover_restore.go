@@ -13,10 +13,10 @@ import (
 // After a restore, all peers are stranded: in the log they belong to members of the previous epoch. Some clients use an address that now
 // belongs to a new member, and may send nothing for minutes. Others wait for an address that is gone.
 //
-// The first member that the planet of a peer lists sends it a direct packet: a WHOIS for the root, which all clients answer. (An ECHO would
-// use up the client's rate limit, which the ECHO that confirms the path needs.) A client that knows this address is attached when it
-// answers. A client that does not know it sends a HELLO there, if the packet passes its NAT. The others get a redirect through another
-// root, as after a failure.
+// One member sends a peer a direct packet, if possible a member that the planet of the peer lists. It is a WHOIS for the root, which all
+// clients answer. (An ECHO would use up the client's rate limit, which the ECHO that confirms the path needs.) A client that knows this
+// address is attached when it answers. A client that does not know it sends a HELLO there, if the packet passes its NAT. The others get a
+// redirect through another root, as after a failure.
 //
 // If all addresses are new, no planet of a client lists them. Then clients get the new planet from the other root within some minutes, and
 // follow the later redirects.

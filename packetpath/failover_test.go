@@ -489,6 +489,19 @@ func TestPeersAreAskedAfterARestore(t *testing.T) {
 	})
 }
 
+// A restore takes the peers from a full backup, and the planet from the changes after it. The client may have got that planet since.
+func TestPeerWithAnOldRecordIsAskedAfterARestore(t *testing.T) {
+	inCluster(t, 3, nil, func(l *lab) {
+		l.rescuers()
+		c := l.clientAt(2, 1, "192.0.2.7:40000").attach()
+		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 2, Epoch: 1, Planet: 1}})
+		l.restore(0)
+		if !c.asked() {
+			t.Error("it gets no packet")
+		}
+	})
+}
+
 // If the address that a client uses is gone, the client sends a HELLO to any address of its planet that contacts it. It also follows a
 // redirect through another root.
 func TestPeersAreRescuedAfterARestore(t *testing.T) {
