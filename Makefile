@@ -87,6 +87,10 @@ test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
 test-long: ## Run all tests of the packages that have more than the quick ones
 	@$(MAKE) test-all PKGS="$$(git grep -l --untracked 'testing\.Short()' -- '*.go' | sed 's|^|./|; s|/[^/]*$$||' | sort -u | xargs)"
 
+.PHONY: test-timed
+test-timed: drain ## Run the tests that judge by time, and so need an idle machine
+	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -run TestPolicyChangesUnderTraffic -v
+
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
 .PHONY: test-arm

@@ -140,11 +140,12 @@ func TestCopyAtTheSecondCluster(t *testing.T) {
 	s.spare().says(bob.status().Cluster.ID, "restore", s.alice.Cluster.String(), "--archive-key", s.key, "--dry-run", "--force",
 		"--endpoint", "127.0.0.1:9") // the same key accepts Bob's root
 
-	// A trial that reaches Bob but not Alice: its archive has an address that Alice has left.
+	// A trial that reaches Bob but not Alice: its archive has an address that Alice has left. Bob's copy would show the new one.
 	s.alice.must("snapshot", "save", early, "-r", recipient)
 	s.alice.moveTo(s.alice.freePort(), s.alice.freePort())
 	trial := s.spare()
-	trial.awaitOutput("but its second cluster bob does", trial.at("restore", early, "--archive-key", s.key, "--dry-run")...)
+	dryRun := trial.at("restore", early, "--archive-key", s.key, "--only-this-backup", "--dry-run")
+	trial.awaitOutput("but its second cluster bob does", dryRun...)
 
 	// The lost server comes back after a restore. Neither Bob nor a later restore takes it for the cluster.
 	s.statusIsTrue()

@@ -73,10 +73,7 @@ func TestPolicyOnRealClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newPolicyLab(t, binaries{dir})
-	var addresses []string
-	for _, c := range l.clients {
-		addresses = append(addresses, c.address.String())
-	}
+	addresses := l.addresses()
 	l.apply(0, namedCase(addresses, model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}}))
 	var previous *model.Case
 	for seed := range policies {
@@ -100,7 +97,28 @@ func TestPolicyOnRealClients(t *testing.T) {
 		policies, l.passed, l.frames, l.opened, l.connections)
 	t.Logf("figure: explain, tests and the preview have agreed on %d pairs, and why on %d", l.explained, l.diagnosed)
 	l.askWhy(addresses)
-	l.changeUnderTraffic(addresses)
+}
+
+// TestPolicyChangesUnderTraffic judges by the time that a change needs. Clients verify each other's tags again after a change, so other
+// tests must not take their processor time.
+func TestPolicyChangesUnderTraffic(t *testing.T) {
+	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
+		t.Skip("needs an idle machine: make test-timed")
+	}
+	testenv.ZeroTier(t)
+	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	if !inside {
+		return
+	}
+	l := newPolicyLab(t, binaries{dir})
+	l.changeUnderTraffic(l.addresses())
+}
+
+func (l *policyLab) addresses() (all []string) {
+	for _, c := range l.clients {
+		all = append(all, c.address.String())
+	}
+	return all
 }
 
 // namedCase calls the devices pc0, pc1 and so on.
