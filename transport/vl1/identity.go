@@ -274,7 +274,9 @@ func (h *Hasher) Validate(id *Identity) error {
 }
 
 // Generate creates a new identity. It takes about 15 hashes.
-func (h *Hasher) Generate() (*SecretIdentity, error) { return h.GenerateContext(context.Background()) }
+func (h *Hasher) Generate() (*SecretIdentity, error) {
+	return h.GenerateContext(context.Background()) //nolint:forbidigo // the promised signature has no context
+}
 
 // GenerateContext is [Hasher.Generate], and gives up when ctx ends. The number of hashes is random, so a slow machine can need seconds.
 func (h *Hasher) GenerateContext(ctx context.Context) (*SecretIdentity, error) {
