@@ -2,6 +2,7 @@ package vl1_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"crypto/sha512"
 	"encoding/hex"
@@ -370,5 +371,13 @@ func TestAddressRange(t *testing.T) {
 		if err != nil || uint64(first) != want[0] || uint64(last) != want[1] {
 			t.Errorf("%q: %v to %v, %v", prefix, first, last, err)
 		}
+	}
+}
+
+func TestGenerateGivesUp(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := vl1.NewHasher().GenerateContext(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want the error of the context", err)
 	}
 }
