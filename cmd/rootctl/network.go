@@ -269,7 +269,8 @@ func newNetworkDelete(e *env) *cobra.Command {
 	return e.changing(&cobra.Command{
 		Use:   "delete NETWORK",
 		Short: "Delete a network",
-		Long: "delete removes a network with all its devices and addresses. Devices that are online lose their addresses in it at once.\n\n" +
+		Long: "delete removes a network with all its devices and addresses. " +
+			"Devices that are online lose their addresses in it at once.\n\n" +
 			"To undo it, rootctl restore --network NETWORK prints the command.",
 		Example:           "  rootctl network delete home",
 		ValidArgsFunction: e.completeNetworks(),

@@ -96,8 +96,10 @@ func (e *env) deletedNetworks(ctx context.Context, since time.Time) ([]*deletedN
 
 // refuseReadmission returns an error if a backup would bring back a deleted network with a device that was out. chosen has the IDs of
 // the networks to restore, or is nil for all.
-func (e *env) refuseReadmission(ctx context.Context, v *verified, chosen []string) error {
-	const mostNames = 5
+func (e *env) refuseReadmission(ctx context.Context, v *verified, chosen []string, readmit bool) error {
+	if readmit {
+		return nil
+	}
 	deleted, err := e.deletedNetworks(ctx, v.Meta.Time)
 	if err != nil {
 		return err
@@ -107,13 +109,20 @@ func (e *env) refuseReadmission(ctx context.Context, v *verified, chosen []strin
 		if len(names) == 0 || chosen != nil && !slices.Contains(chosen, n.id.String()) {
 			continue
 		}
-		return &userError{
-			what: fmt.Sprintf("nothing was restored: the deleted network %s would come back with %s that you blocked or forgot later, such as %s",
-				cmp.Or(n.name, n.id.String()), plural(len(names), "device", "devices"), strings.Join(names[:min(len(names), mostNames)], ", ")),
-			hint: fmt.Sprintf("first restore its last state, which keeps them out: %s; or add --readmit", n.undoCommand()),
-		}
+		return n.refusal(names)
 	}
 	return nil
+}
+
+// refusal is the error of a restore that would let the named devices in again.
+func (n *deletedNetwork) refusal(names []string) error {
+	const mostNames = 5
+	devices, examples := plural(len(names), "device", "devices"), strings.Join(names[:min(len(names), mostNames)], ", ")
+	why := fmt.Sprintf("would come back with %s that you blocked or forgot later, such as %s", devices, examples)
+	return &userError{
+		what: fmt.Sprintf("nothing was restored: the deleted network %s %s", cmp.Or(n.name, n.id.String()), why),
+		hint: "first restore its last state, which keeps them out: " + n.undoCommand() + "; then repeat this command; or add --readmit",
+	}
 }
 
 // missingMoment is the error of a restore that names neither a backup nor a moment. For a deleted network, it suggests the moment.
@@ -125,7 +134,8 @@ func (e *env) missingMoment(ctx context.Context, networks []string) error {
 	deleted, _ := e.deletedNetworks(ctx, time.Time{}) // without them, the general hint stays
 	i := slices.IndexFunc(deleted, func(n *deletedNetwork) bool { return n.name == networks[0] || n.id.String() == networks[0] })
 	if i >= 0 {
-		refusal.hint = fmt.Sprintf("%s was deleted at %s; to get it back: %s", networks[0], stamp(deleted[i].deletedAt), deleted[i].undoCommand())
+		n := deleted[i]
+		refusal.hint = fmt.Sprintf("%s was deleted at %s; to get it back: %s", networks[0], stamp(n.deletedAt), n.undoCommand())
 	}
 	return refusal
 }

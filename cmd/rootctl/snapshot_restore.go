@@ -109,10 +109,8 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	if len(o.networks) > 0 {
 		return restoreNetworks(ctx, e, v, plan, o)
 	}
-	if !o.readmit {
-		if err := e.refuseReadmission(ctx, v, nil); err != nil {
-			return err
-		}
+	if err := e.refuseReadmission(ctx, v, nil, o.readmit); err != nil {
+		return err
 	}
 	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
 		return err
@@ -209,10 +207,8 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 		}
 		ids = append(ids, id)
 	}
-	if !o.readmit {
-		if err := e.refuseReadmission(ctx, v, ids); err != nil {
-			return err
-		}
+	if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
+		return err
 	}
 	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Force: o.force}
 	var err error
