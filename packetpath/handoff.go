@@ -40,7 +40,7 @@ const (
 	levelAfter       = 40     // s in which the other family may follow to the new member; includes one visit of the maintenance loop
 )
 
-// leaving is the state of a handoff of one family, for the workers. Only the handoff manager writes it.
+// leaving is the state of a handoff of one family, for the workers. The handoff manager writes it. A worker may only end the silence.
 type leaving struct {
 	until   atomic.Int64  // ms: until then the peer gets no answers
 	to      atomic.Uint32 // the target; 0: none
@@ -251,8 +251,25 @@ func (w *worker) mainPath(b []byte) {
 	}
 }
 
-// muted handles a direct packet from a peer that is away. It stores subscriptions and answers nothing. A peer that keeps sending HELLO may
-// have lost its new member, so this member claims it back.
+// hasMoved reports whether a client that uses only one member has arrived at the target of its handoff, and has had the time to leave this
+// member.
+func (s *session) hasMoved(l *leaving, now int64) bool {
+	return s.settled() && l.arrived.Load() && s.called.since(now) >= callTakes
+}
+
+// comesBack reports whether a packet shows that a peer which is away needs this member again, and ends the silence if so. A client that has
+// moved sends a HELLO here when it has no path to the root, as after a restart. Without an answer it would wait five seconds.
+func (w *worker) comesBack(s *session, at *path, verb vl1.Verb) bool {
+	l := &s.leaving[family(at.addr.Addr())]
+	if verb != vl1.VerbHello || !s.hasMoved(l, w.now) {
+		return false
+	}
+	l.until.Store(0)
+	return true
+}
+
+// muted handles a direct packet from a peer that is away. It stores subscriptions and answers nothing. An older client that keeps sending
+// HELLO may have lost its new member, so this member claims it back.
 func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 	w.inc(HandoffMuted)
 	switch p.Verb() {
@@ -275,8 +292,8 @@ func (w *worker) muted(s *session, at *path, p vl1.Packet) {
 func (w *worker) redirectAgain(s *session, at *path) {
 	l := &s.leaving[family(at.addr.Addr())]
 	first := l.origin.Load()
-	isOverdue := l.arrived.Load() && s.called.since(w.now) >= callTakes && !s.marks.has(markSentTwice)
-	if !isOverdue || !s.settled() || first == nil || first.addr.Addr() != at.addr.Addr() { // only that address has answered
+	isOverdue := s.hasMoved(l, w.now) && !s.marks.has(markSentTwice)
+	if !isOverdue || first == nil || first.addr.Addr() != at.addr.Addr() { // only that address has answered
 		return
 	}
 	if to, ok := endpointFor(w.root.view.State(), table.MemberID(l.to.Load()), !at.addr.Addr().Is4(), w.root.arrivedBy(at)); ok {
@@ -782,6 +799,8 @@ func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (ove
 	case !serves(state, m):
 		c.takeBack(m)
 		return false
+	case !m.introduced && l.until.Load() == 0:
+		return true // a worker has ended the silence, because the client needs this member again
 	case ok && id == m.target:
 		if m.s.family(m.v6).Load() != nil {
 			m.s.forget(m.v6)

@@ -83,3 +83,28 @@ func TestRelaysFollowARestartedClientToItsNewPort(t *testing.T) {
 		}
 	})
 }
+
+
+// A client that starts sends its HELLO to any member, and tries again only after five seconds without an answer.
+func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		device := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		device.awaitRedirect()
+		l.wanted.Store(0)
+
+		device.hello(nil) // a client answers like this to a packet of the old member that was still on its way
+		device.at = l.nodes[1]
+		device.hello(nil)
+		device.live(5 * time.Second)
+		if member := device.memberInLog(); member != 2 {
+			t.Fatalf("after the handoff, the client is at member %d, want 2", member)
+		}
+
+		device.at = l.nodes[0]
+		started(device.client)
+		if member := device.memberInLog(); member != 1 {
+			t.Errorf("after the restart, the client is at member %d, want 1", member)
+		}
+	})
+}

@@ -433,7 +433,7 @@ func (w *worker) authentic(s *session, p vl1.Packet, from origin) {
 		if at = w.heard(s, from, id); at == nil {
 			return
 		}
-		if s.away(from.addr.Addr(), w.now) {
+		if s.away(from.addr.Addr(), w.now) && !w.comesBack(s, at, p.Verb()) {
 			w.muted(s, at, p)
 			return
 		}
