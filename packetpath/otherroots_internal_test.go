@@ -38,9 +38,11 @@ func TestVerdictOnAnotherRoot(t *testing.T) {
 		{name: "back on a lossy line", probes: "g------aaaa", want: RootSilent},
 		{name: "back, but does not relay", probes: "g------" + strings.Repeat("a", 15), want: RootNotRelaying},
 		{name: "loses some relayed packets", probes: "gaaaagaaaa", want: RootWell},
-		{name: "does not relay", probes: "g--aaaa", want: RootNotRelaying},
-		{name: "does not relay, and dies", probes: "gaaaaaa---", want: RootSilent},
-		{name: "relays again", probes: "gaaaaaaggg", want: RootWell},
+		{name: "loss begins, and spares some ECHOs", probes: "g-a-aa-aaaaaaa", want: RootWell},
+		{name: "does not relay", probes: "g-aaaaaaaa", want: RootNotRelaying},
+		{name: "does not relay, and loses some ECHOs", probes: "g-aaa-aaaaa-aaaa", want: RootNotRelaying},
+		{name: "does not relay, and dies", probes: "gaaaaaaaa---", want: RootSilent},
+		{name: "relays again", probes: "gaaaaaaaaggg", want: RootWell},
 	} {
 		var e rootEvidence
 		got, now := RootUnknown, int64(1_000_000)

@@ -17,6 +17,9 @@ const (
 	rootProbesKept = 3 // good probes in a row, after which a root is well again
 	// An address has failed after this many missed probes in a row: the fewest without loss, and the most with any loss.
 	rootLeastMissed, rootMostMissed = 5, 15
+	// An address does not relay after this many probes in a row that it has only answered. At any rate of loss, at most one probe in four
+	// loses its relayed packet and keeps its ECHO.
+	rootOnlyAnswered = 8
 
 	witnessesWithin = 1_000  // after the first missed probe, in which other members can answer that they reach the address
 	witnessFor      = 2_000  // for which their answer counts
@@ -24,7 +27,11 @@ const (
 )
 
 // probeCounts counts the last probes that had the same result.
-type probeCounts struct{ unanswered, unrelayed, good int }
+type probeCounts struct {
+	unanswered, good int
+	unrelayed        int // since the last good probe
+	onlyAnswered     int // those of them that came after the last unanswered probe
+}
 
 // count adds the result of a probe.
 func (c *probeCounts) count(answered, relayed bool) {
@@ -32,7 +39,7 @@ func (c *probeCounts) count(answered, relayed bool) {
 	case !answered:
 		*c = probeCounts{unanswered: c.unanswered + 1, unrelayed: c.unrelayed}
 	case !relayed:
-		*c = probeCounts{unrelayed: c.unrelayed + 1}
+		*c = probeCounts{unrelayed: c.unrelayed + 1, onlyAnswered: c.onlyAnswered + 1}
 	default:
 		*c = probeCounts{good: c.good + 1}
 	}
@@ -79,10 +86,16 @@ func (e *rootEvidence) unreached() bool { return e.history.Failed(rootLeastMisse
 // retries reports whether the last probe was missed, and more are needed to tell why.
 func (e *rootEvidence) retries() bool { return e.history.Missed() > 0 && !e.unreached() }
 
-// mayBeNewLoss reports whether the address misses probes, but still sends its own. The history knows nothing of loss that has just begun,
-// so such an address needs as many missed probes as one with any loss.
+// mayBeNewLoss reports whether the address misses probes, but still sends its own or answers some. The history knows nothing of loss that
+// has just begun, so such an address needs as many missed probes as one with any loss.
 func (e *rootEvidence) mayBeNewLoss() bool {
-	return e.counts.unanswered > 0 && e.sendsMs >= e.runSinceMs && e.history.Missed() < rootMostMissed
+	switch missed := e.history.Missed(); {
+	case missed == 0, missed >= rootMostMissed:
+		return false
+	case e.counts.unanswered > 0:
+		return e.sendsMs >= e.runSinceMs
+	}
+	return e.counts.onlyAnswered < rootOnlyAnswered
 }
 
 // verdict returns the verdict that follows the present one. An address stays well while loss explains its silence, or another member
