@@ -84,7 +84,6 @@ func TestRelaysFollowARestartedClientToItsNewPort(t *testing.T) {
 	})
 }
 
-
 // A client that starts sends its HELLO to any member, and tries again only after five seconds without an answer.
 func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
