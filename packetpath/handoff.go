@@ -428,6 +428,7 @@ type move struct {
 	next       int64 // ms, of the next self-redirect
 	asked      int64 // ms, of the last proposal
 	nops       int
+	wasReset   bool // after it was taken back
 }
 
 func (m *move) leaving() *leaving { return &m.s.leaving[index(m.v6)] }
@@ -844,6 +845,7 @@ func (c *handoffManager) back(state *fsm.State, m *move, rec *table.Record) (ove
 	if m.s.heard.Load() < m.began && m.nops < maxNops && w.now-m.began >= int64(m.nops)*nopAgain {
 		c.nop(m)
 	}
+	c.resetOnReturn(state, m)
 	if m.pushes > 0 && w.now >= m.next {
 		c.selfRedirect(state, m)
 	}
@@ -852,6 +854,18 @@ func (c *handoffManager) back(state *fsm.State, m *move, rec *table.Record) (ove
 		c.propose(m, fsm.HandoffFailed)
 	}
 	return m.pushes == 0 && ended || w.now-m.began > takeBackFor
+}
+
+// resetOnReturn resets a client that was taken back, as soon as it answers. The self-redirects alone may be too few: after a failover, the
+// log can have a lower priority for its path than the client has.
+func (c *handoffManager) resetOnReturn(state *fsm.State, m *move) {
+	if m.wasReset || m.introduced || !m.s.settled() || state.Settings.RescueRate == 0 {
+		return
+	}
+	if at := m.s.heardSince(m.v6, m.began); at != nil {
+		m.wasReset = true
+		c.w.request(request{kind: kindKnock, s: m.s, at: at})
+	}
 }
 
 // selfRedirect redirects a peer to this member. The client then drops paths of lower priority.

@@ -117,6 +117,27 @@ func TestRedirectIsRepeatedOnceIfTheClientStays(t *testing.T) {
 	})
 }
 
+// Only a reset makes a client leave a dead path of any priority. A member that does not hear the client must not call it back in this way.
+func TestClientIsResetAfterAFailedHandoff(t *testing.T) {
+	for answers, want := range map[bool]int{true: 1, false: 0} {
+		inSteeredLab(t, func(l *steeredLab) {
+			c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+			l.wanted.Store(2)
+			c.awaitRedirect()
+			l.wanted.Store(0)
+			resets := l.count(packetpath.PathResets)
+			time.Sleep(3500 * time.Millisecond) // the target does not report the client
+			if answers {
+				c.hello(nil)
+			}
+			time.Sleep(3 * time.Second)
+			if got := l.count(packetpath.PathResets) - resets; got != want {
+				t.Errorf("the client answers: %t; it is reset %d times, want %d", answers, got, want)
+			}
+		})
+	}
+}
+
 // The log has a dead member up for some seconds, and longer without a quorum.
 func TestNoHandoffToASilentMember(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
