@@ -89,7 +89,7 @@ test-long: ## Run all tests of the packages that have more than the quick ones
 
 .PHONY: test-timed
 test-timed: drain ## Run the tests that judge by time, and so need an idle machine
-	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -run TestPolicyChangesUnderTraffic -v
+	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -run 'TestPolicy(OnRealClients|ChangesUnderTraffic)$$' -v
 
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
@@ -169,7 +169,8 @@ gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOS
 .PHONY: policylab
 policylab: ## Compare random policies with real clients behind NAT, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [POLICIES=200]
 	@ROOTD_ZEROTIER_ONE=$(abspath $(firstword $(ZEROTIER))) ROOTD_ZEROTIER_OTHER=$(abspath $(lastword $(ZEROTIER))) \
-		ROOTD_POLICIES=$(or $(POLICIES),200) $(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestPolicyOnRealClients$$' -count 1 -v -timeout 1h
+		ROOTD_IDLE_MACHINE=1 ROOTD_POLICIES=$(or $(POLICIES),200) \
+		$(GO) test -vet=off ./cmd/internal/lab/e2e -run 'TestPolicyOnRealClients$$' -count 1 -v -timeout 1h
 
 .PHONY: lab
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]

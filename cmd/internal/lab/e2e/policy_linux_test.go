@@ -59,10 +59,18 @@ const (
 	rightsWithRoutesHoldWithin = 15 * time.Second // a client reads no packets while it removes routes
 )
 
+// needsIdleMachine skips a test that judges by these times. They hold only while other tests leave the clients their processor time.
+func needsIdleMachine(t *testing.T) {
+	t.Helper()
+	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
+		t.Skip("needs an idle machine: make test-timed")
+	}
+}
+
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.
 func TestPolicyOnRealClients(t *testing.T) {
-	t.Parallel()
+	needsIdleMachine(t)
 	testenv.ZeroTier(t)
 	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
 	if !inside {
@@ -99,12 +107,9 @@ func TestPolicyOnRealClients(t *testing.T) {
 	l.askWhy(addresses)
 }
 
-// TestPolicyChangesUnderTraffic judges by the time that a change needs. Clients verify each other's tags again after a change, so other
-// tests must not take their processor time.
+// TestPolicyChangesUnderTraffic judges by the time that a change needs.
 func TestPolicyChangesUnderTraffic(t *testing.T) {
-	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
-		t.Skip("needs an idle machine: make test-timed")
-	}
+	needsIdleMachine(t)
 	testenv.ZeroTier(t)
 	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
 	if !inside {
