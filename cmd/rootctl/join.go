@@ -365,6 +365,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 	e.printMembers(m)
 	if !founded {
 		e.planetHint(ctx, d.Planet)
+		e.noteStoreDirectory(ctx)
 		if len(m.Members) == 2 {
 			e.printf("\nNext, add a third member, so that any one can fail:\n  %s\n", e.commandLine("token create"))
 		} else {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"rsc.io/qr"
@@ -119,6 +120,13 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	}
 	if v.Owner != "" {
 		terms += ", for " + v.Owner
+	}
+	if len(v.Tags) > 0 {
+		var tags []string
+		for _, tag := range v.Tags {
+			tags = append(tags, n.TagNames(tag))
+		}
+		terms += ", tagged " + strings.Join(tags, " and ")
 	}
 	if v.SiteToSite {
 		terms += ", in both directions"

@@ -16,6 +16,11 @@ func newStatus(e *env) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the member: log, devices, planet, traffic",
 		Long: "status prints the state of the running rootd on one screen, and then its problems and those of its cluster.\n\n" +
+			"All is well if the member is ready and no line begins with \"!\". \"devices\" counts all devices that the root knows, " +
+			"then those that have contacted this server, have answered it, and have the current planet file. " +
+			"\"contents\" is a hash of the stored state, and \"log\" shows the Raft log that holds it. " +
+			"\"work\" counts the requests of devices and the relayed packets. " +
+			"\"prediction\" shows how many pairs of devices got a direct path through a symmetric NAT.\n\n" +
 			"Each problem has a code in brackets, which rootctl help problems.md explains. The exit code is 0 only if this member is ready.",
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
