@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -28,8 +29,6 @@ const (
 	confirmWithin = 10 * time.Second
 	// maxPresented is how far, in ms, a regular certificate can be ahead, such as that of a device that was just let in again.
 	maxPresented = 30_000
-	// largeStep is a step of the time, in ms, after which all devices get new certificates at once.
-	largeStep = 60_000
 )
 
 // doubtful reports whether this member has just started, and only its machine's clock claims that much time has passed.
@@ -111,7 +110,13 @@ func (c *Controller) keepUp(ctx context.Context) {
 	}
 }
 
-// followTime gives all devices new certificates after a step of the time, because they refuse those from before it.
+// needsNewCertificates reports whether a step of the time could make the devices of a network refuse the certificates from before it.
+// The window has room for smaller steps. A member makes one when it has restarted, and learns how long it was down.
+func needsNewCertificates(stepMs int64, window time.Duration) bool {
+	return stepMs > window.Milliseconds()/4
+}
+
+// followTime gives all devices new certificates after a large step of the time.
 func (f *follower) followTime(state *fsm.State) {
 	if state.Offsets.Certificates != f.certificateOffset {
 		f.certificateOffset = state.Offsets.Certificates
@@ -120,9 +125,11 @@ func (f *follower) followTime(state *fsm.State) {
 		}
 	}
 	lead := f.clock.peek() - wait.Millis()
-	if lead-f.clockLead > largeStep {
+	if step := lead - f.clockLead; needsNewCertificates(step, network.MinWindow) {
 		for n := range state.Networks.Networks() {
-			f.deliveries.toNetwork(n.ID, reasonClock, 0, time.Now())
+			if needsNewCertificates(step, n.EffectiveWindow()) {
+				f.deliveries.toNetwork(n.ID, reasonClock, 0, time.Now())
+			}
 		}
 	}
 	f.clockLead = lead
