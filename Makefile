@@ -89,7 +89,8 @@ test-long: ## Run all tests of the packages that have more than the quick ones
 
 .PHONY: test-timed
 test-timed: drain ## Run the tests that judge by time, and so need an idle machine
-	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -run 'TestPolicy(OnRealClients|ChangesUnderTraffic)$$' -v
+	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -timeout 30m -v \
+		-run 'Test(PolicyOnRealClients|PolicyChangesUnderTraffic|ServiceThroughput)$$'
 
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.
@@ -240,7 +241,8 @@ bench-zerotier: ## Compare with zerotier-one as root and controller, and measure
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))
 	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
 		-length 500ms -only 'unrelated|HELLO$$|ECHO|WHOIS|configuration'
-	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) $(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v
+	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) ROOTD_IDLE_MACHINE=1 \
+		$(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v
 
 .PHONY: scale-restore
 scale-restore: ## Lose a cluster of many peers and restore it, with real processes [PEERS=1000000]

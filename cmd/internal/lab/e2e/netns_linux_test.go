@@ -102,3 +102,11 @@ func (b binaries) answersFromTheAddressAsked(t *testing.T) {
 		}
 	}
 }
+
+// needsIdleMachine skips a test that judges or measures by time, unless it has the processors to itself.
+func needsIdleMachine(t *testing.T) {
+	t.Helper()
+	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
+		t.Skip("needs an idle machine: make test-timed")
+	}
+}

@@ -39,7 +39,7 @@ func TestGeneratedClient(t *testing.T) {
 	run := func(args ...string) string {
 		t.Helper()
 		var complaints strings.Builder
-		c := exec.CommandContext(deadline(t), node, args...)
+		c := exec.CommandContext(t.Context(), node, args...) // the generator computes for minutes on a busy machine
 		c.Dir, c.Stderr = dir, &complaints
 		c.Env = append(os.Environ(), "NODE_TLS_REJECT_UNAUTHORIZED=0") // other tests check the certificate
 		output, err := c.Output()

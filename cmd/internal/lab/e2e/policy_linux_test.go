@@ -53,19 +53,11 @@ type policyClient struct {
 	tap     *frameTap
 }
 
-// The times in which a change of rights must take effect: see docs/internals/policy-rules.md.
+// The times in which a change of rights must take effect: see docs/internals/policy-rules.md. They need an idle machine.
 const (
 	rightsHoldWithin           = 3 * time.Second
 	rightsWithRoutesHoldWithin = 15 * time.Second // a client reads no packets while it removes routes
 )
-
-// needsIdleMachine skips a test that judges by these times. They hold only while other tests leave the clients their processor time.
-func needsIdleMachine(t *testing.T) {
-	t.Helper()
-	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
-		t.Skip("needs an idle machine: make test-timed")
-	}
-}
 
 // TestPolicyOnRealClients applies random policies with random devices. Between all pairs it sends random frames and opens connections, and
 // compares what arrives with the model of the sentences.

@@ -11,7 +11,9 @@ import (
 )
 
 // TestServiceThroughput compares one TCP stream of a real client through a service with one on a direct path to another real client.
+// The streams take all processor time, which would also disturb other tests.
 func TestServiceThroughput(t *testing.T) {
+	needsIdleMachine(t)
 	const rounds = 5
 	inOffice(t, func(o *office) {
 		testenv.Program(t, "iperf3")
