@@ -130,8 +130,8 @@ var whyStages = []struct {
 		undo := s.filter(s.to.Router.Machine, "forward", `iifname "wan" udp length > 600 drop`)
 		s.setDevice(s.to, "--address", "10.99.0.99")
 		s.broken(connection{s.from, s.to.name, "10.99.0.99", "icmp"}, admin.CauseOldConfig, s.to.name)
+		s.setDevice(s.to, "--address", s.to.ip) // first: 1.14 does not take back an address that it has lost in the last second
 		undo()
-		s.setDevice(s.to, "--address", s.to.ip)
 	}},
 	{"another planet", (*whyStage).anotherPlanet},
 	{"left the network", func(s *whyStage) {
