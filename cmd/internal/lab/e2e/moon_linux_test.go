@@ -27,9 +27,9 @@ type moonLab struct {
 	planet string // the directory with the foreign planet
 }
 
-// nearBelow separates the round trips through the cluster, 25 to 95 ms, from those through a foreign root, 250 ms or more. A busy machine
-// only adds to a round trip, so the limit is nearer to the long ones.
-const nearBelow = 200 * time.Millisecond
+// nearBelow separates the round trips through the cluster, 25 to 95 ms, from those that pass a foreign root in one direction, 165 ms
+// or more. A busy machine only adds to a round trip, so the limit is nearer to the long ones.
+const nearBelow = 150 * time.Millisecond
 
 // moonHome is the place and the router of a client.
 type moonHome struct {
