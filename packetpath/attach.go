@@ -363,8 +363,14 @@ func (w *worker) followSocket(s *session, at *path) {
 	if present == nil || present.addr.Addr() != at.addr.Addr() || present.tcp || at.tcp || !s.settled() {
 		return // a roam or a connection decides between such paths
 	}
+	w.setMain(s, at)
+}
+
+// setMain makes a path the main one of its family. If it is confirmed, relays of that family use it from now on.
+func (w *worker) setMain(s *session, at *path) {
 	s.mu.Lock()
 	s.main[family(at.addr.Addr())].Store(at)
+	present := s.bestFor(at.addr.Addr()).Load()
 	moves := present != at && at.confirmed.Load()
 	if moves {
 		s.bestFor(at.addr.Addr()).Store(at)
@@ -561,7 +567,7 @@ func (w *worker) arrives(s *session, state *fsm.State, at *path) arrival {
 		return notSent
 	}
 	logged := endpointOf(&rec, v6)
-	s.findMain(logged)
+	w.findMain(s, logged)
 	if logged.Addr() == at.addr.Addr() {
 		at.grantChallenge()
 	}

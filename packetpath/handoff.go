@@ -194,21 +194,17 @@ func endpointOf(r *table.Record, v6 bool) netip.AddrPort {
 
 // findMain makes the path from an endpoint the main path of its family. The endpoint is the one that another member used last. Most NATs
 // show the same endpoint to all members.
-func (s *session) findMain(ep netip.AddrPort) {
+func (w *worker) findMain(s *session, ep netip.AddrPort) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	var main *path
 	for _, p := range s.paths {
 		if p.addr == ep && (main == nil || p.heard.Load() > main.heard.Load()) { // each port of this member is a path
 			main = p
 		}
 	}
-	if main == nil {
-		return
-	}
-	s.main[family(ep.Addr())].Store(main)
-	if main.confirmed.Load() {
-		s.bestFor(ep.Addr()).Store(main)
+	s.mu.Unlock()
+	if main != nil {
+		w.setMain(s, main)
 	}
 }
 
@@ -245,7 +241,7 @@ func (w *worker) mainPath(b []byte) {
 	if s == nil || err != nil || !ep.IsValid() {
 		return
 	}
-	s.findMain(ep)
+	w.findMain(s, ep)
 	if age := b[vl1.AddressLen+size:]; len(age) >= 4 {
 		s.greeted.set(w.now - int64(binary.BigEndian.Uint32(age)))
 	}
@@ -826,7 +822,7 @@ func (c *handoffManager) takeBack(m *move) {
 	l := m.leaving()
 	l.until.Store(0)
 	l.to.Store(0)
-	m.s.findMain(m.origin.addr)
+	w.findMain(m.s, m.origin.addr)
 	w.inc(HandoffsRolledBack)
 	m.phase, m.began, m.next = back, w.now, w.now+pushFirst
 	c.nop(m)
