@@ -363,23 +363,25 @@ func (w *worker) followSocket(s *session, at *path) {
 	if present == nil || present.addr.Addr() != at.addr.Addr() || present.tcp || at.tcp || !s.settled() {
 		return // a roam or a connection decides between such paths
 	}
-	w.setMain(s, at)
-}
-
-// setMain makes a path the main one of its family. If it is confirmed, relays of that family use it from now on.
-func (w *worker) setMain(s *session, at *path) {
 	s.mu.Lock()
-	s.main[family(at.addr.Addr())].Store(at)
-	present := s.bestFor(at.addr.Addr()).Load()
-	moves := present != at && at.confirmed.Load()
-	if moves {
-		s.bestFor(at.addr.Addr()).Store(at)
-		s.best.CompareAndSwap(present, at)
-	}
+	moved := s.setMain(at)
 	s.mu.Unlock()
-	if moves {
+	if moved {
 		w.revoke(s.id.Address)
 	}
+}
+
+// setMain makes a path the main one of its family. If it is confirmed, relays of that family move to it, and the result says whether they
+// did. It is called with mu held.
+func (s *session) setMain(at *path) (moved bool) {
+	s.main[family(at.addr.Addr())].Store(at)
+	present := s.bestFor(at.addr.Addr()).Load()
+	if present == at || !at.confirmed.Load() {
+		return false
+	}
+	s.bestFor(at.addr.Addr()).Store(at)
+	s.best.CompareAndSwap(present, at)
+	return true
 }
 
 // showsKeptPath reports whether the client sends packets with this verb only on paths that it keeps. Clients that measure all members keep a path

@@ -202,9 +202,10 @@ func (w *worker) findMain(s *session, ep netip.AddrPort) {
 			main = p
 		}
 	}
+	moved := main != nil && s.setMain(main)
 	s.mu.Unlock()
-	if main != nil {
-		w.setMain(s, main)
+	if moved {
+		w.revoke(s.id.Address)
 	}
 }
 
