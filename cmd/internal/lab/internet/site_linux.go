@@ -32,6 +32,10 @@ type Site struct {
 	ipv4     []netip.Addr // guarded by internet.mu
 }
 
+// uplinkQueue is how many packets of a site wait for [Internet.Run]. The kernel drops the rest, and its default of 500 is less than a root
+// relays in one burst.
+const uplinkQueue = 8192
+
 // AddSite adds a site with one address of each family. All sites must be added before [Internet.Run].
 func (n *Internet) AddSite(ctx context.Context, name string, place4, place6 Place) (*Site, error) {
 	machine, err := NewMachine(ctx, name)
@@ -49,7 +53,7 @@ func (n *Internet) AddSite(ctx context.Context, name string, place4, place6 Plac
 	n.sites = append(n.sites, s)
 	s.ipv4 = []netip.Addr{s.nextIPv4()}
 	return s, s.IP(ctx,
-		"link set wan up",
+		fmt.Sprintf("link set wan txqueuelen %d up", uplinkQueue),
 		fmt.Sprintf("address add %v/32 dev wan", s.IPv4()),
 		fmt.Sprintf("address add %v/128 dev wan", s.IPv6()),
 		"route add 0.0.0.0/0 dev wan",
