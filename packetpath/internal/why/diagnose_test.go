@@ -280,6 +280,9 @@ func TestMerge(t *testing.T) {
 	if r := Merge([]Report{lost, idle, v6, v4}); r.Failure != "" || r.Member != "m3" || r.Arrived != 3 || r.Relayed != 5 {
 		t.Errorf("a device at two members: %+v", r)
 	}
+	if r := Merge([]Report{lost, v6}); r.Failure == "" || !r.Seen.Has(Alive) {
+		t.Errorf("a device that only answers here, and may be served by a silent member: %+v", r)
+	}
 }
 
 // TestSenderGetsOnlyWhatTheRulesAllow lists the IP packets with the address of the printer that the root hands the laptop.

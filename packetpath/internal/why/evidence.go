@@ -77,11 +77,7 @@ type Report struct {
 // Merge combines the reports of all members about one device. A device may use one member for each IP version.
 func Merge(reports []Report) (all Report) {
 	if !slices.ContainsFunc(reports, func(r Report) bool { return r.Seen.Has(Alive) }) {
-		for i := range reports {
-			all.Reaches = all.Reaches || reports[i].Reaches
-			all.Failure = cmp.Or(all.Failure, reports[i].Failure)
-		}
-		return all
+		return Report{Reaches: slices.ContainsFunc(reports, func(r Report) bool { return r.Reaches }), Failure: firstFailure(reports)}
 	}
 	const served = Alive | Configured
 	serving := slices.DeleteFunc(slices.Clone(reports), func(r Report) bool { return r.Seen == 0 })
@@ -97,7 +93,17 @@ func Merge(reports []Report) (all Report) {
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
 		all.NAT = cmp.Or(all.NAT, r.NAT)
 	}
+	if !all.Seen.Has(Configured) { // a member that could not be asked may serve the device
+		all.Failure = cmp.Or(all.Failure, firstFailure(reports))
+	}
 	return all
+}
+
+func firstFailure(reports []Report) (failure string) {
+	for i := range reports {
+		failure = cmp.Or(failure, reports[i].Failure)
+	}
+	return failure
 }
 
 func latest(a, b time.Duration) time.Duration { return min(cmp.Or(a, b), cmp.Or(b, a)) }
