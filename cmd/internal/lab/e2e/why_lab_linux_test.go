@@ -75,7 +75,8 @@ func newWhyLab(t *testing.T, bin, first binaries, programs ...string) *whyLab {
 		name := fmt.Sprint("client", i)
 		home, err := internet.AddHome(t.Context(), site(name, 30*float64(i%2)), internet.Ordinary, true, false)
 		l.must(err)
-		l.clients = append(l.clients, &whyClient{Home: home, program: program, dir: filepath.Join(l.dir, name)})
+		ip := fmt.Sprint("10.99.0.", 10+i)
+		l.clients = append(l.clients, &whyClient{Home: home, program: program, dir: filepath.Join(l.dir, name), ip: ip})
 	}
 	var running sync.WaitGroup
 	running.Go(func() { _ = l.internet.Run(t.Context()) })
@@ -130,10 +131,12 @@ func (l *whyLab) runMember(i int) {
 	l.processes[i] = l.start(m.Machine, l.programsOf(i).rootd(), "-config", filepath.Join(l.dir, m.Name+".toml"))
 }
 
+var whyWaiter = testenv.Waiter{Limit: waitLimit, Pause: 300 * time.Millisecond}
+
 // await is [eventually] for conditions that start programs.
 func (l *whyLab) await(what string, met func() bool) {
 	l.Helper()
-	testenv.Waiter{Limit: waitLimit, Pause: 300 * time.Millisecond}.Until(l, what, met)
+	whyWaiter.Until(l, what, met)
 }
 
 // ctlAt returns the standard output also if the command fails.
@@ -158,7 +161,7 @@ func (l *whyLab) ctlAt(member int, args ...string) (output string, err error) {
 func (l *whyLab) ctl(args ...string) (output string) {
 	l.Helper()
 	var err error
-	l.await("rootctl "+strings.Join(args, " "), func() bool {
+	whyWaiter.Poll(func() bool {
 		output, err = l.ctlAt(0, args...)
 		exit, failed := errors.AsType[*exec.ExitError](err)
 		return !failed || exit.ExitCode() != 1
@@ -224,7 +227,7 @@ func (l *whyLab) admit(i int) {
 	l.Helper()
 	c := l.clients[i]
 	l.startClient(c, filepath.Join(l.dir, "m1"))
-	c.name, c.ip = fmt.Sprint(c.name, "-", i), fmt.Sprint("10.99.0.", 10+i)
+	c.name = fmt.Sprint(c.name, "-", i)
 	l.ctl("network", "device", "authorize", "home", c.address)
 	l.ctl("network", "device", "name", "home", c.address, c.name)
 	l.setDevice(c, "--address", c.ip)

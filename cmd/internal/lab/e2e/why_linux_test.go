@@ -200,6 +200,7 @@ func (s *whyStage) anotherPlanet() {
 	}
 	s.startClient(s.stranger, foreign)
 	s.ctl("network", "device", "authorize", "home", s.stranger.address)
+	s.setDevice(s.stranger, "--address", s.stranger.ip) // one from the pool might be one that a later stage needs
 	ping := connection{s.stranger, s.to.name, s.to.ip, "icmp"}
 	s.broken(ping, admin.CausePlanet, "has never contacted this root")
 
@@ -226,7 +227,9 @@ func (s *whyStage) cutOffMember() {
 		}
 		undo()
 		s.await("the member is back", func() bool { return strings.Count(s.ctl("member", "list"), " up ") == len(s.members) })
-		s.await("all is well again", func() bool { return s.whyAt(i, s.ping).OK })
+		for asked := range s.members { // each of their connections to it recovers at its own time
+			s.await("all is well again", func() bool { return s.whyAt(asked, s.ping).OK })
+		}
 	}
 }
 
