@@ -63,7 +63,7 @@ func (w *worker) runChecks(c *checks, b *roamBook) {
 		case e.doubted != nil:
 			w.checkPath(c, b, e)
 		case e.stopped != nil:
-			w.noteMovedAway(e.s, e.stopped)
+			w.followStoppedPulse(c, b, e)
 		default:
 			w.checkPulse(c, e)
 		}

@@ -21,6 +21,8 @@ const (
 	pulseOverdue = pulseEvery + 500
 	slowPulse    = 25_000 // of a client in lowBandwidthMode, which is not watched
 	samePulse    = 1_000  // ms within which the requests of one pulse arrive
+	// secondPulseOverdue is the time, in ms, after which two pulses in a row are missing. One may have been lost.
+	secondPulseOverdue = pulseEvery + pulseOverdue
 	// pulseAckEvery is the least time, in ms, between two answers to the pulses on a path. It is half a pulse less than three of them.
 	pulseAckEvery = 3*pulseEvery - pulseEvery/2
 )

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -87,4 +88,44 @@ func (l *lab) publishRoots(timestamp uint64, n int) (roots []vl1.Address) {
 	w.Sign(l.signs)
 	l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 	return roots
+}
+
+// A client may turn to a member that it has used before, and whose port then closes. That member has no devices in the log, so there is no
+// failover, and the client still answers the member that the log names.
+func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
+	for _, tc := range []struct {
+		name         string
+		hasOtherPath bool
+		pulses       string // one every five seconds: x arrives, - does not
+		want         int    // resets
+	}{
+		{"the pulse stops", true, "xx--", 1},
+		{"it stays away", true, "xx------------", 1},
+		{"one pulse is lost", true, "xx-x-xx", 0},
+		{"the client knows no other member", false, "xx----", 0},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inSteeredLab(t, func(l *steeredLab) {
+				c := l.clientAt(1, 1, "192.0.2.7:40000")
+				if tc.hasOtherPath {
+					started(c)
+				}
+				c.at = l.nodes[0]
+				device := started(c)
+				device.liveWithPulse(20 * time.Second) // until the member watches the pulse
+				before := l.sum(packetpath.PathResets)
+				for _, pulse := range tc.pulses {
+					next := time.Now().Add(5 * time.Second)
+					if pulse == 'x' {
+						c.sendPulse()
+					}
+					device.live(3 * time.Second)
+					time.Sleep(time.Until(next))
+				}
+				if got := l.sum(packetpath.PathResets) - before; got != tc.want {
+					t.Errorf("%d resets, want %d", got, tc.want)
+				}
+			})
+		})
+	}
 }

@@ -48,11 +48,21 @@ func (w *worker) noteHello(s *session, at *path) {
 	}
 }
 
-// noteMovedAway handles a pulse that has stopped. If another member has the client now, and nobody sent it there, it may have restarted.
-func (w *worker) noteMovedAway(s *session, at *path) {
-	member := w.memberOf(s.id.Address, !at.addr.Addr().Is4())
-	if member != 0 && member != w.root.member && !s.leaves(at, w.now) {
+// followStoppedPulse finds out where a client has gone whose pulse has stopped.
+//
+// If another member has the client now, and nobody sent it there, it may have restarted. If it has a path to another member, and is still
+// here in the log after its next pulse, it may relay through a member that does not hear it. Only a reset takes it off that path.
+func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
+	s, member := e.s, w.memberOf(e.s.id.Address, !e.stopped.addr.Addr().Is4())
+	switch since := s.sincePulse(w.now); {
+	case member == 0 || s.leaves(e.stopped, w.now):
+	case member != w.root.member:
 		w.sendPartners(member, s)
 		w.retestPartners(s)
+	case s.relaysHere(w.now) || !s.marks.has(marksAlsoAt):
+	case since < secondPulseOverdue:
+		c.add(secondPulseOverdue-since, e)
+	default:
+		w.retest(b, s)
 	}
 }
