@@ -67,7 +67,7 @@ func (m *Messenger) ToDevice(device *vl1.Identity, back ReturnPath, verb vl1.Ver
 		s.told.Store(uint32(w.now))
 	}
 	if at := s.route(w.now); at != nil {
-		return w.seal(at.origin, s, append(w.packet(device.Address, verb), payload...)) != 0
+		return m.sendUnasked(s, at, append(w.packet(device.Address, verb), payload...))
 	}
 	return back.relayed && w.fromRoot(back.from) && w.seal(back.from, s, append(w.packet(device.Address, verb), payload...)) != 0
 }

@@ -115,3 +115,24 @@ func TestRootIsKnownToOtherRoots(t *testing.T) {
 		}
 	})
 }
+
+// A member whose port has closed gives up its clients, but can still send. A direct packet would bring a client back to that path.
+func TestUnaskedPacketsReviveNoPathOfAClientThatWasGivenUp(t *testing.T) {
+	inCluster(t, 3, nil, func(l *lab) {
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		out := l.nodes[0].root.NewMessenger()
+		expectHops := func(when string, want uint8) {
+			out.Push(l.self.Address, c.id.Address, vl1.VerbNop, nil)
+			out.ToDevice(&c.id.Identity, packetpath.ReturnPath{}, vl1.VerbNop, nil)
+			out.Flush()
+			for _, sender := range []string{"Push", "ToDevice"} {
+				if p := c.next(); p == nil || p.Hops() != want {
+					t.Errorf("%s, %s sends %x; want a packet with %d hops", when, sender, p, want)
+				}
+			}
+		}
+		expectHops("while the log has the client here", 0)
+		l.lose(1)
+		expectHops("after the epoch has ended", 1)
+	})
+}

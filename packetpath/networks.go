@@ -181,6 +181,15 @@ func (m *Messenger) send(s *session, to origin, p vl1.Packet) bool {
 	return !m.w.root.fenced.Load() && m.w.seal(to, s, p) != 0
 }
 
+// sendUnasked sends a packet that answers no request on this path. If the log does not have the device here, the packet counts as relayed,
+// so that the client does not return to the path: this member may have given the device up because it no longer receives.
+func (m *Messenger) sendUnasked(s *session, at *path, p vl1.Packet) bool {
+	if w := m.w; w.link != nil && !w.attachedHere(s, !at.addr.Addr().Is4()) {
+		p.SetHops(1)
+	}
+	return m.send(s, at.origin, p)
+}
+
 // Reaches reports whether a device is attached here, so that Push and PushRefusal reach it. Any goroutine may call it.
 func (r *Root) Reaches(device vl1.Address) bool {
 	if u := r.upstreamOf(device); u != nil {
@@ -262,7 +271,7 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 		if p.Verb() == vl1.VerbNetworkCredentials {
 			s.told.Store(uint32(w.now))
 		}
-		return m.send(s, at.origin, p)
+		return m.sendUnasked(s, at, p)
 	}
 	c := w.contactOf(controller, s.id)
 	if c == nil || w.root.fenced.Load() {
