@@ -106,6 +106,32 @@ func TestClosedPortIsLeft(t *testing.T) {
 	}
 }
 
+// An endpoint counts as closed for some time after it has opened. A client that starts in that time may choose it.
+func TestPortThatClosesAgainIsLeftAgain(t *testing.T) {
+	withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
+		h := f.busiest()
+		at := f.busiestEndpoint(h)
+		closed := func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) == h }
+		f.setFirewall(closed)
+		f.untilLeft(f.world, at, 6*time.Second)
+
+		f.setFirewall(nil)
+		hasCome := func(g *simClient) bool {
+			return g.route(f.world) == at && g.attached(f.world) == h.running().cluster.ID()
+		}
+		for !slices.ContainsFunc(f.clients, hasCome) {
+			f.simClient("1.14", 0, true)
+			time.Sleep(100 * time.Millisecond)
+		}
+		if len(h.unreached()) == 0 {
+			t.Fatal("the endpoint counted as open before a client came")
+		}
+
+		f.setFirewall(closed)
+		f.until("the log has no client at the member", 6*time.Second, func() bool { return !slices.ContainsFunc(f.clients, hasCome) })
+	})
+}
+
 func TestClientsOutweighProbes(t *testing.T) {
 	withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
 		h := f.busiest()

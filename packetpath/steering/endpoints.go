@@ -158,7 +158,8 @@ func (c *endpointChecker) check(ctx context.Context) {
 		_, known := c.desertedAt[endpoint]
 		switch {
 		case f.closed():
-			c.stranded = c.stranded || before != f.verdict && slices.Contains(c.used, endpoint)
+			isNew := before != f.verdict && slices.Contains(c.used, endpoint)
+			c.stranded = c.stranded || isNew || e.shutsClientsOut() // clients may come while an endpoint waits to count as open
 			delete(c.desertedAt, endpoint)
 		case e.Answered > 0:
 			delete(c.desertedAt, endpoint)

@@ -20,6 +20,9 @@ func (e *evidence) clientsAnswer() bool { return e.Answered > 0 && e.Answered >=
 
 func (e *evidence) probesFail() bool { return e.Failed > 0 && e.Reached == 0 }
 
+// shutsClientsOut reports whether neither probes nor most of the endpoint's clients get through.
+func (e *evidence) shutsClientsOut() bool { return e.probesFail() && len(e.Silent) > e.Answered }
+
 // deserted reports whether all clients have fallen silent at once. Those behind one address may only have lost their line.
 func (e *evidence) deserted() bool { return e.Answered == 0 && e.SilentAddresses >= 2 }
 
@@ -27,7 +30,7 @@ func (e *evidence) deserted() bool { return e.Answered == 0 && e.SilentAddresses
 // others is the number of members that were asked.
 func (e *evidence) mayBeLoss(others int) bool {
 	isConfirmed := e.Reached == 0 && e.Failed >= min(2, others)
-	return !isConfirmed && (e.deserted() || e.probesFail() && len(e.Silent) > e.Answered)
+	return !isConfirmed && (e.deserted() || e.shutsClientsOut())
 }
 
 const (
