@@ -200,6 +200,8 @@ func (n *node) apply(c *conf) {
 		}
 	}
 	n.stack.SetNICMTU(nic, uint32(min(maxMTU, int(c.EffectiveMTU()))))
+	// A forwarded TCP port needs no address. If it opened later, the new address would refuse connections for a moment.
+	n.listenOn(c, func(s socket) bool { return s.protocol == network.TCP })
 	for ip := range c.owned {
 		if !n.addresses[ip] {
 			a := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: address(ip).WithPrefix()}
@@ -210,8 +212,13 @@ func (n *node) apply(c *conf) {
 			n.addresses[ip] = true
 		}
 	}
+	n.listenOn(c, func(s socket) bool { return s.protocol != network.TCP })
+}
+
+// listenOn opens the chosen sockets that are wanted, and not open yet.
+func (n *node) listenOn(c *conf, chosen func(socket) bool) {
 	for s := range c.wanted {
-		if n.sockets[s] != nil {
+		if n.sockets[s] != nil || !chosen(s) {
 			continue
 		}
 		if err := n.listen(s); err != nil {
