@@ -154,6 +154,10 @@ func (l *policyLab) must(err error) {
 	}
 }
 
+// restoreTTL prevents a loss that the client causes. It lowers the TTL of its socket for the four bytes that open its NAT, and a packet
+// that another thread sends at that moment ends on the way. If that one has the client's new tags, they arrive a minute late.
+const restoreTTL = `table ip lab { chain output { type filter hook output priority 0; udp length > 12 ip ttl 2 ip ttl set 64; }; }`
+
 func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 	t.Helper()
 	l, ctx, dir := &policyLab{T: t}, t.Context(), t.TempDir()
@@ -165,6 +169,8 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 		router, err := world.AddSite(ctx, fmt.Sprint("home", i), internet.Place{}, internet.Place{})
 		l.must(err)
 		home, err := internet.AddHome(ctx, router, nat, true, false)
+		l.must(err)
+		_, err = home.Run(ctx, restoreTTL, "nft", "-f", "-")
 		l.must(err)
 		l.clients = append(l.clients, &policyClient{Home: home, dir: filepath.Join(dir, router.Name)})
 	}
