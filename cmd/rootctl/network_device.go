@@ -127,7 +127,8 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 		SuggestFor: []string{"block"},
 		Short:      "Block devices: revoke their access to a network",
 		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them at once. " +
-			"They keep their names and addresses, in case you authorize them again.\n\n" +
+			"They keep their names and addresses, in case you authorize them again. " +
+			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
 			"A public network keeps nobody out, so deauthorize is refused there.",
 		Example:           "  rootctl network device deauthorize home laptop",
 		ValidArgsFunction: e.completeDevices(),

@@ -95,7 +95,7 @@ func bufferProblems(c *UDPConfig) (ws []problem.Problem) {
 	} {
 		if b.got < int(b.want) {
 			ws = append(ws, problem.BuffersSmall.Newf(b.key, "%s is %s, but the kernel grants only %s, and packets are lost in bursts: "+
-				"install the sysctl.conf of this release (see docs/install.md), or sudo sysctl -w %s=%d",
+				"run sudo sysctl -w %s=%d, on the host if rootd is in a container; the sysctl.conf of the release sets it at each boot",
 				b.key, b.want, config.Bytes(b.got), b.sysctl, b.want))
 		}
 	}

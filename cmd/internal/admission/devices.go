@@ -55,7 +55,8 @@ func (a *Service) awaitAsking(ctx context.Context, id vl2.NetworkID, who Applica
 	patience, cancel := context.WithTimeout(ctx, who.Patience)
 	defer cancel()
 	if !asking() && !wait.Until(patience, 200*time.Millisecond, asking) {
-		text := fmt.Sprintf("Device %s is not asking for network %s. Has it joined this network, as the steps say?", who.Address, id)
+		text := fmt.Sprintf("Device %s is not asking for network %s. Has it joined this network? "+
+			"If it joined earlier and was refused, try again in a minute, because it asks only that often.", who.Address, id)
 		return &Rejection{http.StatusConflict, text}
 	}
 	return nil

@@ -215,7 +215,8 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	case survives || !leaderKnown:
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives }):
 		all = append(all, problem.BackupNotSurviving.New("",
-			"no backup would survive this cluster yet: the leader finds no full backup outside the members; see rootctl backup status"))
+			"no backup would survive this cluster yet: the leader finds no full backup outside the members; "+
+				"a directory must be mounted on every member; see rootctl backup status"))
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk && c.Problem != "" }):
 		all = append(all, problem.BackupNotSurviving.New("",
 			"no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status"))

@@ -170,6 +170,7 @@ func (d *diagnosis) keptOut(p *Party) *cause {
 		c.finding = fmt.Sprintf("%s is not authorized: it has asked to join, and waits", p)
 	case !p.Authorized:
 		c.finding = fmt.Sprintf("%s is not authorized: it was blocked", p)
+		c.hint = "if that was a mistake, authorize it; it does not get the tags and the end of its invitation or sign-in back"
 	case len(p.CloneSources) > 0:
 		c.kind, c.finding = admin.CauseCloned, fmt.Sprintf("two machines use the identity of %s, so neither is reached reliably", p)
 		c.hint, c.command = admin.CloneHint, ""

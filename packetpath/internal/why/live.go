@@ -179,10 +179,11 @@ func (d *diagnosis) lost(from, to *Party) *cause {
 		}
 		c.finding = fmt.Sprintf("%s has another planet, and %s", c.at, c.finding)
 		c.hint = "give both the planet of this root, or turn on forwarding and give the other device the moon: see docs/upstream.md"
-	case d.reportOf(to).Relayed != 0:
+	case d.reportOf(to).Relayed != 0: // these packets are encrypted, and need not be the frames
 		c.at = to
-		c.finding = fmt.Sprintf("member %s relays packets from %s, but %s does not accept its frames", d.reportOf(to).Member, from, to)
-		c.hint = "it may have an old certificate or old tags of the other; ask again, and restart ZeroTier on it if this stays"
+		c.finding += fmt.Sprintf(", although member %s relays packets from %s", d.reportOf(to).Member, from)
+		c.hint = fmt.Sprintf("%s may have an old certificate or old tags of %s, or the frames take a dead direct path; "+
+			"ask again, and restart ZeroTier on both if this stays", to, from)
 	default:
 		c.finding += ", and no member is asked to relay them"
 		c.hint = fmt.Sprintf("%s uses a dead direct path, or another root; wait a few minutes, or restart ZeroTier on it", from)
@@ -347,8 +348,8 @@ func (d *diagnosis) senderFirewall() bool {
 		return d.skip("sender", fmt.Sprintf("%s answers a ping, but its firewall drops a test packet of %s", d.Sender, d.Traffic), hint)
 	}
 	d.pass("sender", "%s routes %s into this network", d.Sender, d.flow.Dest)
-	const unseen = "large packets; a firewall on %s that stops only what it starts itself; whether its programs choose another source " +
-		"address than %s or another route, as with a second address or another VPN; old tags, which the check has renewed"
+	const unseen = "large packets; a firewall on %s that blocks outgoing connections; whether its programs choose another source " +
+		"address than %s or another route, as with a second address or another VPN; whether the devices had old tags before this check"
 	d.note("other", admin.CheckNotMade, fmt.Sprintf(unseen, d.Sender, d.flow.Source))
 	return true
 }
