@@ -24,6 +24,12 @@ const (
 	addressListQueue = 256
 	// addressesFor is how long a list counts. Clients in low-bandwidth mode send one only every 32 minutes, and keep their routes meanwhile.
 	addressesFor = 10 * time.Minute
+
+	// A client also answers a relayed packet with its list, if it has sent none for 15 s. So the ECHOs of its standby, every 25 s, may get
+	// all lists. The member that needs one then sends such ECHOs, too, often enough to hit the ten seconds in between.
+	listOverdue = 90 * time.Second
+	promptEvery = 7 * time.Second
+	promptFor   = time.Minute // phones send no list at all
 )
 
 // lanTable has the addresses of the devices at the sites of gateways. Any goroutine may use it.
@@ -41,6 +47,8 @@ type onsite struct {
 	addresses []netip.Addr // of its interfaces, ascending
 	told      time.Time
 	isNew     bool // its configurations are older than the addresses
+
+	listDue, prompted time.Time
 }
 
 // expect makes the table take the addresses of a device. It reports whether there is room.
@@ -55,7 +63,7 @@ func (t *lanTable) expect(k deviceKey, where gateway.Site) bool {
 		if t.devices == nil {
 			t.devices = map[vl1.Address]*onsite{}
 		}
-		d = &onsite{where: where}
+		d = &onsite{where: where, listDue: time.Now().Add(promptEvery)}
 		t.devices[k.device] = d
 		t.isUsed.Store(true)
 	}
@@ -103,9 +111,22 @@ func (t *lanTable) take(list *pushedAddresses) {
 		}
 	}
 	slices.SortFunc(addresses, netip.Addr.Compare)
-	if d.told = time.Now(); !slices.Equal(addresses, d.addresses) {
+	d.told, d.listDue = time.Now(), time.Now().Add(listOverdue)
+	if !slices.Equal(addresses, d.addresses) {
 		d.addresses, d.isNew = append(d.addresses[:0], addresses...), true
 	}
+}
+
+// toPrompt returns the devices that get an ECHO now, because their list is overdue.
+func (t *lanTable) toPrompt(now time.Time) (all []vl1.Address) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for a, d := range t.devices {
+		if late := now.Sub(d.listDue); late >= 0 && late < promptFor && now.Sub(d.prompted) >= promptEvery {
+			d.prompted, all = now, append(all, a)
+		}
+	}
+	return all
 }
 
 // isIn reports whether a device has told of an address in a range, at the place where it is now.
@@ -168,7 +189,7 @@ func (t *lanTable) changed(state *fsm.State, now time.Time) (all []deviceKey) {
 	return all
 }
 
-// checkLANs pushes the routes of the devices that may have entered a LAN, or left it.
+// checkLANs pushes the routes of the devices that may have entered a LAN, or left it, and asks for lists that are overdue.
 func (f *follower) checkLANs(state *fsm.State, now time.Time) {
 	if !f.lans.isUsed.Load() || now.Sub(f.lansChecked) < time.Second {
 		return
@@ -176,6 +197,13 @@ func (f *follower) checkLANs(state *fsm.State, now time.Time) {
 	f.lansChecked = now
 	for _, k := range f.lans.changed(state, now) {
 		f.deliveries.toDevice(k, reasonLAN, 0, now)
+	}
+	if devices := f.lans.toPrompt(now); len(devices) > 0 {
+		f.messages.send(f.ctx, func(w *worker) {
+			for _, device := range devices {
+				w.out.Probe(device)
+			}
+		})
 	}
 }
 
