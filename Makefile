@@ -89,8 +89,8 @@ test-long: ## Run all tests of the packages that have more than the quick ones
 
 .PHONY: test-timed
 test-timed: drain ## Run the tests that judge by time, and so need an idle machine
-	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -timeout 30m -v \
-		-run 'Test(PolicyOnRealClients|PolicyChangesUnderTraffic|ServiceThroughput)$$'
+	@ROOTD_IDLE_MACHINE=1 $(TEST) ./cmd/internal/lab/e2e -parallel 2 -timeout 30m -v \
+		-run 'Test(PolicyOnRealClients|PolicyChangesUnderTraffic|ServiceThroughput|Why|WhyInTheOtherDirection)$$'
 
 # Tests that start programs also need binfmt_misc, in which Debian's package registers qemu.
 # TestBuffers reads SO_MEMINFO, which qemu does not pass on whole.

@@ -14,9 +14,15 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestWhy stages one cause after the other between two real clients behind NATs, once in each direction. Each answer of rootctl network why
-// is compared with a real ping or connection.
-func TestWhy(t *testing.T) {
+func TestWhy(t *testing.T) { stageAllCauses(t, 0) }
+
+func TestWhyInTheOtherDirection(t *testing.T) { stageAllCauses(t, 1) }
+
+// stageAllCauses stages one cause after the other between two real clients behind NATs, of which one is the sender. Each answer of rootctl
+// network why is compared with a real ping or connection. A check waits only seconds for the clients, which a busy machine delays longer.
+func stageAllCauses(t *testing.T, sender int) {
+	t.Helper()
+	needsIdleMachine(t)
 	t.Parallel()
 	bin, inside := buildForWhy(t)
 	if !inside {
@@ -28,18 +34,16 @@ func TestWhy(t *testing.T) {
 	l.createNetwork()
 	l.admit(0)
 	l.admit(1)
+	from, to := l.clients[sender], l.clients[1-sender]
+	s := &whyStage{whyLab: l, from: from, to: to, stranger: l.clients[2+sender]}
+	s.ping, s.print = connection{from, to.name, to.ip, "icmp"}, connection{from, to.name, to.ip, "tcp/9100"}
 	stages := 0
-	for i := range 2 {
-		from, to := l.clients[i], l.clients[1-i]
-		s := &whyStage{whyLab: l, from: from, to: to, stranger: l.clients[2+i]}
-		s.ping, s.print = connection{from, to.name, to.ip, "icmp"}, connection{from, to.name, to.ip, "tcp/9100"}
-		for _, stage := range whyStages {
-			if only := os.Getenv("WHY_STAGES"); strings.Contains(only, stage.name) || only == "" {
-				l.Logf("%s to %s: %s", from.name, to.name, stage.name)
-				l.well(s.ping)
-				stage.run(s)
-				stages++
-			}
+	for _, stage := range whyStages {
+		if only := os.Getenv("WHY_STAGES"); strings.Contains(only, stage.name) || only == "" {
+			l.Logf("%s to %s: %s", from.name, to.name, stage.name)
+			l.well(s.ping)
+			stage.run(s)
+			stages++
 		}
 	}
 	t.Logf("figure: %d stages, %d questions, the slowest answer after %.1f s", stages, l.asked, l.slowest.Seconds())
