@@ -3,11 +3,13 @@ package packetpath_test
 import (
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -96,26 +98,34 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
 		hasOtherPath bool
-		pulses       string // one every five seconds: x arrives, - does not
+		pulses       string // one every five seconds: x arrives, - does not, and with ! the next packet to the client is lost, too
 		want         int    // resets
 	}{
 		{"the pulse stops", true, "xx--", 1},
 		{"it stays away", true, "xx------------", 1},
 		{"one pulse is lost", true, "xx-x-xx", 0},
+		{"the line loses packets", true, "xx!xx--", 0},
 		{"the client knows no other member", false, "xx----", 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
-				c := l.clientAt(1, 1, "192.0.2.7:40000")
+				c, partner := l.clientAt(1, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000").attach()
 				if tc.hasOtherPath {
 					started(c)
 				}
 				c.at = l.nodes[0]
 				device := started(c)
-				device.liveWithPulse(20 * time.Second) // until the member watches the pulse
+				c.raw(frame(c, partner, 0)) // a member measures the loss only of clients with partners
+				c.reports()
+				var losesNext atomic.Bool
+				l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
+					return udptest.Fate{Drop: to == c.addr && losesNext.Swap(false)}
+				})
+				device.liveWithPulse(2 * time.Minute) // the partner is silent, which causes one reset in this time
 				before := l.sum(packetpath.PathResets)
 				for _, pulse := range tc.pulses {
 					next := time.Now().Add(5 * time.Second)
+					losesNext.Store(pulse == '!')
 					if pulse == 'x' {
 						c.sendPulse()
 					}

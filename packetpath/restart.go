@@ -60,6 +60,7 @@ func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
 		w.sendPartners(member, s)
 		w.retestPartners(s)
 	case s.relaysHere(w.now) || !s.marks.has(marksAlsoAt):
+	case s.echoesNeeded() > doubtAfter: // its line loses packets, which may explain the missing pulses
 	case since < secondPulseOverdue:
 		c.add(secondPulseOverdue-since, e)
 	default:
