@@ -98,14 +98,19 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
 		hasOtherPath bool
+		closed       string // the family in which the log counts the other member as closed
 		pulses       string // one every five seconds: x arrives, - does not, and with ! the next packet to the client is lost, too
 		want         int    // resets
 	}{
-		{"the pulse stops", true, "xx--", 1},
-		{"it stays away", true, "xx------------", 1},
-		{"one pulse is lost", true, "xx-x-xx", 0},
-		{"the line loses packets", true, "xx!xx--", 0},
-		{"the client knows no other member", false, "xx----", 0},
+		{"the pulse stops", true, "", "xx--", 1},
+		{"it stays away", true, "", "xx------------", 1},
+		{"one pulse is lost", true, "", "xx-x-xx", 0},
+		{"the line loses packets", true, "", "xx!xx--", 0},
+		{"the client knows no other member", false, "", "xx----", 0},
+		{"one pulse is missing while the other member is closed", false, "IPv4", "xx-", 1},
+		{"the same on a line that loses packets", false, "IPv4", "xx!xx-", 0},
+		{"the pulse goes on while the other member is closed", true, "IPv4", "xxxx", 0},
+		{"the other member is closed in the other family", true, "IPv6", "xx-", 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
@@ -122,6 +127,9 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 					return udptest.Fate{Drop: to == c.addr && losesNext.Swap(false)}
 				})
 				device.liveWithPulse(2 * time.Minute) // the partner is silent, which causes one reset in this time
+				if tc.closed != "" {
+					l.nodes[1].logAsClosed(tc.closed == "IPv6")
+				}
 				before := l.sum(packetpath.PathResets)
 				for _, pulse := range tc.pulses {
 					next := time.Now().Add(5 * time.Second)

@@ -50,17 +50,22 @@ func (w *worker) noteHello(s *session, at *path) {
 
 // followStoppedPulse finds out where a client has gone whose pulse has stopped.
 //
-// If another member has the client now, and nobody sent it there, it may have restarted. If it has a path to another member, and is still
-// here in the log after its next pulse, it may relay through a member that does not hear it. Only a reset takes it off that path.
+// If another member has the client now, and nobody sent it there, it may have restarted. If the client is still here in the log, it may
+// relay through a member that does not hear it. Only a reset takes it off that path. The reset comes at once if the log knows of such a
+// member. Otherwise it waits for the next pulse, and needs a sign that the client has a path to another member.
 func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
-	s, member := e.s, w.memberOf(e.s.id.Address, !e.stopped.addr.Addr().Is4())
+	s, v6 := e.s, !e.stopped.addr.Addr().Is4()
+	member := w.memberOf(s.id.Address, v6)
 	switch since := s.sincePulse(w.now); {
 	case member == 0 || s.leaves(e.stopped, w.now):
 	case member != w.root.member:
 		w.sendPartners(member, s)
 		w.retestPartners(s)
-	case s.relaysHere(w.now) || !s.marks.has(marksAlsoAt):
+	case s.relaysHere(w.now):
 	case s.echoesNeeded() > doubtAfter: // its line loses packets, which may explain the missing pulses
+	case w.root.otherMemberIsClosed(v6):
+		w.retest(b, s)
+	case !s.marks.has(marksAlsoAt):
 	case since < secondPulseOverdue:
 		c.add(secondPulseOverdue-since, e)
 	default:

@@ -1,0 +1,61 @@
+package packetpath_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+)
+
+// logAsClosed writes the verdict of a member that clients do not reach its IPv4 or its IPv6 endpoint.
+func (n *node) logAsClosed(v6 bool) {
+	n.Helper()
+	note := fsm.EndpointNote{Endpoint: n.v4, Verdict: fsm.EndpointClosed, Since: time.Now().UnixMilli()}
+	if v6 {
+		note.Endpoint = n.v6
+	}
+	n.apply(&fsm.Set{Key: "feature_level", Value: "6"})
+	state := n.fsm.View().State()
+	commands, err := state.ChangeRecords(state.NoteEndpoints(n.id, []fsm.EndpointNote{note}))
+	if err != nil {
+		n.Fatal(err)
+	}
+	n.apply(&fsm.Batch{Commands: commands})
+}
+
+// A member whose port has closed can still send. Its HELLOs would bring back the dead path that the failover has just made the client drop.
+func TestResetFromAClosedEndpoint(t *testing.T) {
+	const pair = 2 // HELLOs of one try
+	for _, tc := range []struct {
+		name          string
+		closedV6      bool // the client uses IPv4
+		closesLater   bool // after the first try
+		clientIsHeard bool
+		want          int // HELLOs
+	}{
+		{name: "the endpoint is closed", want: 0},
+		{name: "it closes after the first try", closesLater: true, want: pair},
+		{name: "it only waits to count as open", clientIsHeard: true, want: pair},
+		{name: "another endpoint is closed", closedV6: true, want: 3 * pair},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				roamer, partner := l.partners()
+				if !tc.closesLater {
+					l.nodes[0].logAsClosed(tc.closedV6)
+				}
+				roamer.roam("198.51.100.7:40000")
+				if tc.closesLater {
+					time.Sleep(500 * time.Millisecond) // the tries are a second apart
+					l.nodes[0].logAsClosed(tc.closedV6)
+				}
+				if !tc.clientIsHeard {
+					time.Sleep(time.Minute)
+				}
+				if hellos, _ := partner.reports(); len(hellos) != tc.want {
+					t.Errorf("the client got %d HELLOs, want %d", len(hellos), tc.want)
+				}
+			})
+		})
+	}
+}
