@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/problem"
@@ -129,6 +130,26 @@ func TestPortThatClosesAgainIsLeftAgain(t *testing.T) {
 
 		f.setFirewall(closed)
 		f.until("the log has no client at the member", 6*time.Second, func() bool { return !slices.ContainsFunc(f.clients, hasCome) })
+	})
+}
+
+// An endpoint that answers again waits before it counts as open, but not while the clients of a closed one have nowhere else to go.
+func TestClosedPortIsLeftWhileAllOthersWait(t *testing.T) {
+	withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
+		last := f.busiest()
+		at := f.busiestEndpoint(last)
+		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) != nil && to != at })
+		for _, h := range f.hosts {
+			for _, endpoint := range h.endpoints() {
+				f.until("all other endpoints count as closed", time.Minute, func() bool {
+					note := f.leader().cluster.View().State().EndpointNote(h.running().cluster.ID(), endpoint)
+					return endpoint == at || note.Verdict == fsm.EndpointClosed
+				})
+			}
+		}
+
+		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) == last })
+		f.untilLeft(f.world, at, 9*time.Second)
 	})
 }
 

@@ -150,8 +150,10 @@ func (c *endpointChecker) check(ctx context.Context) {
 		return // this member may have been silent on purpose
 	}
 	silent := map[netip.AddrPort][]vl1.Address{}
+	noneIsOpen := !anyEndpointOpen(c.cluster.View().State())
 	for i, endpoint := range c.endpoints {
 		f, e := c.findings[endpoint], &all[i]
+		e.noneIsOpen = noneIsOpen
 		before := f.verdict
 		f.judge(e, c.now())
 		c.logVerdict(endpoint, before)
@@ -213,7 +215,7 @@ func (c *endpointChecker) outlastLoss(ctx context.Context, testimonies []cluster
 	for try := rollRepeats; ; try++ {
 		mayBeLoss := false
 		for i, attendance := range c.roll.Attendance() {
-			all[i] = evidence{testimonies[i], attendance}
+			all[i] = evidence{Testimony: testimonies[i], Attendance: attendance}
 			mayBeLoss = mayBeLoss || all[i].mayBeLoss(others) && !c.findings[c.endpoints[i]].closed()
 		}
 		if !mayBeLoss || try == mostRepeats {

@@ -13,6 +13,7 @@ import (
 type evidence struct {
 	cluster.Testimony
 	packetpath.Attendance
+	noneIsOpen bool // the log counts no endpoint of any member as open
 }
 
 // clientsAnswer reports whether at least half of the clients have answered. A few may be inside the firewall.
@@ -88,7 +89,7 @@ func (f *finding) judgeClosed(e *evidence, now time.Time) {
 		f.goodSince = time.Time{}
 	case f.goodSince.IsZero():
 		f.goodSince = now
-	case now.Sub(f.goodSince) < f.hold:
+	case now.Sub(f.goodSince) < f.hold && !e.noneIsOpen: // without an open endpoint, the hold would keep clients at closed ones
 	case e.probesFail() && e.clientsAnswer():
 		f.set(fsm.EndpointNoProbe, now)
 	default:
