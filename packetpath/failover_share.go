@@ -47,6 +47,7 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	}
 	for _, failure := range c.failures[known:] {
 		c.pinOffered(failure)
+		c.sweepIfClosed(state, failure.Dead)
 		for shard := range sessionShards {
 			c.w.root.sessions.each(shard, func(s *session) { c.resetIfAlsoAt(s, failure.Dead) })
 		}

@@ -77,6 +77,9 @@ func (w *worker) maintain(ctx context.Context) {
 		case q := <-w.root.requests:
 			m.wake()
 			w.handleRequest(m.book, q)
+		case <-w.root.strays:
+			m.wake()
+			m.sweep.wanted = max(m.sweep.wanted, sweepStrays)
 		case message := <-w.root.rootMessages:
 			m.wake()
 			w.handleRootMessage(&m.lookout.roots, message)

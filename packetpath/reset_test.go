@@ -59,3 +59,33 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 		})
 	}
 }
+
+// The log can have a client at one member while the client still relays through another, as after a handoff that it followed only in part.
+func TestClientsWithoutAPulseAreResetWhenAClosedMemberFailsOver(t *testing.T) {
+	for _, tc := range []struct {
+		name             string
+		closed, hasPulse bool
+		wantReset        bool
+	}{
+		{name: "no pulse comes here", closed: true, wantReset: true},
+		{name: "its pulse comes here", closed: true, hasPulse: true},
+		{name: "the member has failed with open endpoints"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inSteeredLab(t, func(l *steeredLab) {
+				c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+				if tc.hasPulse {
+					c.sendPulse()
+				}
+				if tc.closed {
+					l.nodes[1].logAsClosed(false)
+				}
+				l.nodes[1].stop()
+				l.lose(2)
+				if hellos, _ := c.reports(); (len(hellos) > 0) != tc.wantReset {
+					t.Errorf("the client got %d HELLOs; want a reset: %t", len(hellos), tc.wantReset)
+				}
+			})
+		})
+	}
+}

@@ -106,6 +106,7 @@ type Root struct {
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
 	requests       chan request       // to the maintenance loop
+	strays         chan struct{}      // the same: a sweep of the clients whose pulse does not come here is due
 	rootEvents     chan rootEvent     // to the maintenance loop
 	rootMessages   chan rootMessage   // to the maintenance loop
 
@@ -164,7 +165,7 @@ func New(o Options) *Root {
 	}
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
-	r.rootMessages = make(chan rootMessage, rootEventQueue)
+	r.rootMessages, r.strays = make(chan rootMessage, rootEventQueue), make(chan struct{}, 1)
 	r.around.Store(&surroundings{})
 	r.predictor = newPredictor(o.Prediction)
 	if o.Handoffs != nil && o.Link != nil {

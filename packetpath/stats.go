@@ -366,7 +366,7 @@ var CounterDefs = [numCounters]CounterDef{
 	PathChecks:            {"path_check_packets", "ECHOs to devices whose pulse stopped, or in the address family that they do not use."},
 	PathsBroken:           {"broken_paths", "Paths on which a device did not answer these ECHOs."},
 	Reopenings:            {"reopen_packets", "Packets through another root that asked a device to open its NAT for this member."},
-	Sweeps:                {"sweeps", "Resets of all devices that may be affected, because another root failed or came back, or this member did."},
+	Sweeps:                {"sweeps", "Resets of all devices that may be affected, because another root or this member failed or came back, or a port closed."},
 	Detours:               {"relay_detour_packets", "Packets relayed through another root or member, because the usual way was missing or in doubt."},
 	Decisions:             {"steering_decisions", "Steering decisions."},
 	DecisionsToMove:       {"steering_move_decisions", "Steering decisions to move a device."},

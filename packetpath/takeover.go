@@ -37,7 +37,7 @@ type sweepKind uint8
 const (
 	sweepNone   sweepKind = iota
 	sweepOld              // clients before 1.10.3: they use any member, so no root knows whether a dead one affects them
-	sweepStrays           // those that may relay through another root
+	sweepStrays           // those that may relay through another root or member
 	sweepAll
 	sweepKinds
 )
