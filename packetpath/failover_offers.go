@@ -1,10 +1,6 @@
 package packetpath
 
 import (
-	"net/netip"
-	"slices"
-
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -84,19 +80,6 @@ func (c *Failover) knockAsStandby(peer lost, o *offer) {
 func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
 	if s.marks.has(markAlsoAt(failed)) && s.called.since(c.w.now) >= callTakes {
 		c.knockIfHere(s)
-	}
-}
-
-// sweepIfClosed begins a sweep if a member has failed with a closed endpoint. That member could still send, so it may have drawn or kept
-// clients that the log has here.
-func (c *Failover) sweepIfClosed(state *fsm.State, failed table.MemberID) {
-	isClosed := func(ep netip.AddrPort) bool { return state.EndpointNote(failed, ep).Verdict == fsm.EndpointClosed }
-	if m, ok := state.Member(failed); !ok || !slices.ContainsFunc(m.Endpoints, isClosed) {
-		return
-	}
-	select {
-	case c.w.root.strays <- struct{}{}:
-	default: // one is due already
 	}
 }
 

@@ -114,6 +114,10 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
+				if tc.closed != "" {
+					l.nodes[1].logAsClosed(tc.closed == "IPv6")
+					time.Sleep(10 * time.Second) // the sweep that follows the verdict must not count
+				}
 				c, partner := l.clientAt(1, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000").attach()
 				if tc.hasOtherPath {
 					started(c)
@@ -127,9 +131,6 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 					return udptest.Fate{Drop: to == c.addr && losesNext.Swap(false)}
 				})
 				device.liveWithPulse(2 * time.Minute) // the partner is silent, which causes one reset in this time
-				if tc.closed != "" {
-					l.nodes[1].logAsClosed(tc.closed == "IPv6")
-				}
 				before := l.sum(packetpath.PathResets)
 				for _, pulse := range tc.pulses {
 					next := time.Now().Add(5 * time.Second)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath"
 )
 
 // logAsClosed writes the verdict of a member that clients do not reach its IPv4 or its IPv6 endpoint.
@@ -60,30 +61,42 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 	}
 }
 
-// The log can have a client at one member while the client still relays through another, as after a handoff that it followed only in part.
-func TestClientsWithoutAPulseAreResetWhenAClosedMemberFailsOver(t *testing.T) {
+// The log can have a client at one member while the client relays through another, as after a handoff that it followed only in part.
+func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
+	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
+	fails := func(l *steeredLab) { l.lose(2) }
+	nothing := func(*steeredLab) {}
 	for _, tc := range []struct {
-		name             string
-		closed, hasPulse bool
-		wantReset        bool
+		name         string
+		earlier, now func(*steeredLab)
+		pulses       int // that come here, the first one just before now
+		wantReset    bool
 	}{
-		{name: "no pulse comes here", closed: true, wantReset: true},
-		{name: "its pulse comes here", closed: true, hasPulse: true},
-		{name: "the member has failed with open endpoints"},
+		{"it judges an endpoint closed", nothing, closes, 0, true},
+		{"the pulse comes here", nothing, closes, 4, false},
+		{"the pulse stops afterwards", nothing, closes, 1, true},
+		{"its epoch ends while the endpoint counts as closed", closes, fails, 0, true},
+		{"the endpoint stays closed", closes, nothing, 0, false},
+		{"it fails with open endpoints", nothing, fails, 0, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
+				tc.earlier(l)
+				time.Sleep(10 * time.Second)
 				c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-				if tc.hasPulse {
-					c.sendPulse()
+				for i := range 4 {
+					next := time.Now().Add(5 * time.Second)
+					if i < tc.pulses {
+						c.sendPulse()
+					}
+					if i == 0 {
+						tc.now(l)
+					}
+					c.live(3 * time.Second)
+					time.Sleep(time.Until(next))
 				}
-				if tc.closed {
-					l.nodes[1].logAsClosed(false)
-				}
-				l.nodes[1].stop()
-				l.lose(2)
-				if hellos, _ := c.reports(); (len(hellos) > 0) != tc.wantReset {
-					t.Errorf("the client got %d HELLOs; want a reset: %t", len(hellos), tc.wantReset)
+				if resets := l.count(packetpath.PathResets); (resets > 0) != tc.wantReset {
+					t.Errorf("%d resets; want any: %t", resets, tc.wantReset)
 				}
 			})
 		})
