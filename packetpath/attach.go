@@ -276,6 +276,9 @@ func (w *worker) place(s *session, at *path, due bool) {
 	member, attached := state.AttachedIn(&words, !at.addr.Addr().Is4())
 	switch {
 	case !attached:
+		if last, _ := words.Attached(!at.addr.Addr().Is4()); last != 0 && s.settled() {
+			s.claimed.set(w.now)
+		}
 		w.take(s, at)
 	case member == w.root.member:
 		if due {
@@ -498,6 +501,7 @@ func (w *worker) take(s *session, at *path) {
 // takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
 func (w *worker) takeFrom(member table.MemberID, s *session, at *path) {
 	s.marks.set(markAlsoAt(member), true)
+	s.claimed.set(w.now)
 	w.take(s, at)
 }
 

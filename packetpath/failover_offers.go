@@ -78,9 +78,17 @@ func (c *Failover) knockAsStandby(peer lost, o *offer) {
 // resetIfAlsoAt resets a client of this member that may also have a path to a failed one. The client may be using that path, and no
 // failover would move it, because the log has it here.
 func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
-	if s.marks.has(markAlsoAt(failed)) && s.called.since(c.w.now) >= callTakes {
+	isSilent := !c.incarnations[failed].up || !c.w.around.hears(failed) // a member that has only begun another epoch still relays
+	mayUseIt := s.marks.has(markAlsoAt(failed)) || isSilent && s.mayRelayAnywhere(c.w.now)
+	if mayUseIt && s.called.since(c.w.now) >= callTakes {
 		c.knockIfHere(s)
 	}
+}
+
+// mayRelayAnywhere reports whether this member has just taken a client whose pulse does not come here. The member that gets the pulse would
+// take the client back, unless it has failed since.
+func (s *session) mayRelayAnywhere(now int64) bool {
+	return s.settled() && !s.relaysHere(now) && s.claimed.since(now) < pulseOverdue+failureInLog
 }
 
 // pinOffered completes the failover of the peers that have taken the offer. The log may have them here already, so no scan finds them.

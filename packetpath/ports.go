@@ -67,22 +67,6 @@ func (r *Root) isClosedFor(at *path) bool {
 	return ok && !answers(state, self, endpoint)
 }
 
-// otherMemberIsClosed reports whether the log counts an endpoint of another member that is up as closed, in a family.
-func (r *Root) otherMemberIsClosed(v6 bool) bool {
-	state := r.view.State()
-	for i := range state.Members {
-		m := &state.Members[i]
-		if m.ID == r.member || m.Status != fsm.StatusUp {
-			continue
-		}
-		isClosed := func(ep netip.AddrPort) bool { return ep.Addr().Is4() != v6 && !answers(state, m, ep) }
-		if slices.ContainsFunc(m.Endpoints, isClosed) {
-			return true
-		}
-	}
-	return false
-}
-
 // answers reports whether clients reach an endpoint of m, as far as the log knows.
 func answers(state *fsm.State, m *fsm.Member, ep netip.AddrPort) bool {
 	i := slices.Index(m.Endpoints, ep)

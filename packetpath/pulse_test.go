@@ -98,7 +98,7 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
 		hasOtherPath bool
-		closed       string // the family in which the log counts the other member as closed
+		other        string // the state of the other member: well if empty, down, or the family in which it counts as closed
 		pulses       string // one every five seconds: x arrives, - does not, and with ! the next packet to the client is lost, too
 		want         int    // resets
 	}{
@@ -108,15 +108,19 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 		{"the line loses packets", true, "", "xx!xx--", 0},
 		{"the client knows no other member", false, "", "xx----", 0},
 		{"one pulse is missing while the other member is closed", false, "IPv4", "xx-", 1},
+		{"the same while it is down", false, "down", "xx-", 1},
 		{"the same on a line that loses packets", false, "IPv4", "xx!xx-", 0},
 		{"the pulse goes on while the other member is closed", true, "IPv4", "xxxx", 0},
 		{"the other member is closed in the other family", true, "IPv6", "xx-", 0},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
-				if tc.closed != "" {
-					l.nodes[1].logAsClosed(tc.closed == "IPv6")
+				switch tc.other {
+				case "IPv4", "IPv6":
+					l.nodes[1].logAsClosed(tc.other == "IPv6")
 					time.Sleep(10 * time.Second) // the sweep that follows the verdict must not count
+				case "down":
+					l.lose(2)
 				}
 				c, partner := l.clientAt(1, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000").attach()
 				if tc.hasOtherPath {

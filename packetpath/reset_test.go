@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 )
 
@@ -97,6 +98,44 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 				}
 				if resets := l.count(packetpath.PathResets); (resets > 0) != tc.wantReset {
 					t.Errorf("%d resets; want any: %t", resets, tc.wantReset)
+				}
+			})
+		})
+	}
+}
+
+// A member that takes a client because of a HELLO does not know where that client relays. Only the next pulse shows it.
+func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		wait      time.Duration // between the HELLO and the failure
+		hasPulse  bool
+		wantReset bool
+	}{
+		{"no pulse has come", 3 * time.Second, false, true},
+		{"its pulse comes here", 3 * time.Second, true, false},
+		{"the log has had time to follow its pulse", 20 * time.Second, false, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inCluster(t, 3, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
+				l.rescue(nil)
+				c := started(l.clientAt(2, 1, "192.0.2.7:40000"))
+				l.nodes[2].stop()
+				l.lose(3)
+				time.Sleep(time.Second)
+				c.at = l.nodes[0]
+				started(c.client)
+				if member := c.memberInLog(); member != 1 {
+					t.Fatalf("the log has the client at member %d, want 1", member)
+				}
+				c.live(tc.wait)
+				if tc.hasPulse {
+					c.sendPulse()
+				}
+				l.nodes[1].stop()
+				l.apply(&fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1}})
+				if hellos, _ := c.reports(); (len(hellos) > 0) != tc.wantReset {
+					t.Errorf("the client got %d HELLOs; want a reset: %t", len(hellos), tc.wantReset)
 				}
 			})
 		})

@@ -1,5 +1,12 @@
 package packetpath
 
+import (
+	"net/netip"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+)
+
 // A client that restarts keeps its first port, and chooses the others anew. A partner whose direct path went to one of those goes on
 // using it, and refuses another port of the same address for 19 s. So the partners of such a client are reset.
 //
@@ -51,8 +58,8 @@ func (w *worker) noteHello(s *session, at *path) {
 // followStoppedPulse finds out where a client has gone whose pulse has stopped.
 //
 // If another member has the client now, and nobody sent it there, it may have restarted. If the client is still here in the log, it may
-// relay through a member that does not hear it. Only a reset takes it off that path. The reset comes at once if the log knows of such a
-// member. Otherwise it waits for the next pulse, and needs a sign that the client has a path to another member.
+// relay through a member that does not hear it. Only a reset takes it off that path. The reset comes at once if such a member is
+// known. Otherwise it waits for the next pulse, and needs a sign that the client has a path to another member.
 func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
 	s, v6 := e.s, !e.stopped.addr.Addr().Is4()
 	member := w.memberOf(s.id.Address, v6)
@@ -63,7 +70,7 @@ func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
 		w.retestPartners(s)
 	case s.relaysHere(w.now):
 	case s.echoesNeeded() > doubtAfter: // its line loses packets, which may explain the missing pulses
-	case w.root.otherMemberIsClosed(v6):
+	case w.otherMemberHasFailed(v6):
 		w.retest(b, s)
 	case !s.marks.has(marksAlsoAt):
 	case since < secondPulseOverdue:
@@ -71,4 +78,17 @@ func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
 	default:
 		w.retest(b, s)
 	}
+}
+
+// otherMemberHasFailed reports whether another member is lost or down, or has an endpoint of a family that counts as closed.
+func (w *worker) otherMemberHasFailed(v6 bool) bool {
+	state := w.root.view.State()
+	for i := range state.Members {
+		m := &state.Members[i]
+		isClosed := func(ep netip.AddrPort) bool { return ep.Addr().Is4() != v6 && !answers(state, m, ep) }
+		if m.ID != w.root.member && (m.Status == fsm.StatusDown || slices.ContainsFunc(m.Endpoints, isClosed)) {
+			return true
+		}
+	}
+	return len(w.around.lost) > 0
 }

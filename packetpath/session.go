@@ -88,7 +88,7 @@ type session struct {
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
 	nudged  stamp         // last time that it was made to send a request
-	claimed stamp         // last claim
+	claimed stamp         // last claim, or the last time that this member took a settled client, which needs none, without a handoff
 
 	hellos        Bucket
 	whois         Bucket
