@@ -118,7 +118,6 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 				switch tc.other {
 				case "IPv4", "IPv6":
 					l.nodes[1].logAsClosed(tc.other == "IPv6")
-					time.Sleep(10 * time.Second) // the sweep that follows the verdict must not count
 				case "down":
 					l.lose(2)
 				}

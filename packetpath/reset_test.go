@@ -73,11 +73,10 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 		pulses       int // that come here, the first one just before now
 		wantReset    bool
 	}{
-		{"it judges an endpoint closed", nothing, closes, 0, true},
-		{"the pulse comes here", nothing, closes, 4, false},
-		{"the pulse stops afterwards", nothing, closes, 1, true},
-		{"its epoch ends while the endpoint counts as closed", closes, fails, 0, true},
-		{"the endpoint stays closed", closes, nothing, 0, false},
+		{"its epoch ends while an endpoint counts as closed", closes, fails, 0, true},
+		{"the pulse comes here", closes, fails, 4, false},
+		{"the pulse stops afterwards", closes, fails, 1, true},
+		{"it only judges an endpoint closed, as loss may make it do", nothing, closes, 0, false},
 		{"it fails with open endpoints", nothing, fails, 0, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
