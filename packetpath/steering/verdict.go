@@ -39,6 +39,10 @@ const (
 	firstHold    = 10 * time.Second
 	longestHold  = fsm.ClosedAtLeast
 	relapseAfter = 10 * time.Minute
+
+	// An endpoint without clients closes when mostDoubts probes have failed, in at least two checks in a row. On a line that loses 30 % of
+	// the packets, one probe in 15 fails, and often only one member answers in time.
+	mostDoubts = 4
 )
 
 // finding is the verdict on an endpoint, with the history that the next one needs.
@@ -46,7 +50,7 @@ type finding struct {
 	verdict fsm.Verdict
 	since   time.Time
 
-	doubted   bool          // the last check has failed, but had no clients to confirm it
+	doubts    int           // failed probes of the last checks, which had no clients to confirm them
 	survivors int           // clients that still answered when the endpoint was closed
 	goodSince time.Time     // since when a closed endpoint answers; zero: it does not
 	hold      time.Duration // for how long it must
@@ -58,8 +62,8 @@ func (f *finding) closed() bool {
 
 // judge updates the verdict after a check.
 func (f *finding) judge(e *evidence, now time.Time) {
-	doubted := f.doubted
-	f.doubted = false
+	doubts := f.doubts
+	f.doubts = 0
 	switch {
 	case f.closed():
 		f.judgeClosed(e, now)
@@ -70,10 +74,10 @@ func (f *finding) judge(e *evidence, now time.Time) {
 	case len(e.Silent) > 0:
 		f.close(fsm.EndpointClosed, e.Answered, now)
 	case f.verdict == fsm.EndpointNoProbe: // its clients have left, which proves nothing
-	case doubted:
+	case doubts > 0 && doubts+e.Failed >= mostDoubts:
 		f.close(fsm.EndpointClosed, 0, now)
 	default:
-		f.doubted = true // no client waits, so there is time for a second check
+		f.doubts = doubts + e.Failed
 	}
 }
 
@@ -117,7 +121,7 @@ func (f *finding) set(verdict fsm.Verdict, now time.Time) {
 func (f *finding) pause(now time.Time) time.Duration {
 	const shortest, longest = 2 * time.Second, 15 * time.Second
 	switch {
-	case f.doubted, f.closed() && !f.goodSince.IsZero():
+	case f.doubts > 0, f.closed() && !f.goodSince.IsZero():
 		return shortest
 	case f.verdict == fsm.EndpointOpen:
 		return 0

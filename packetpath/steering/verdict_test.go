@@ -16,15 +16,18 @@ func TestVerdicts(t *testing.T) {
 		want                              fsm.Verdict
 	}
 	for name, checks := range map[string][]check{
-		"one witness is enough":        {{0, 1, 3, 0, 1, open}},
-		"no witness":                   {{0, 0, 0, 0, 1, open}},
-		"nothing answers":              {{0, 0, 1, 0, 1, closed}},
-		"without clients, twice":       {{0, 0, 2, 0, 0, open}, {2, 0, 2, 0, 0, closed}},
-		"without clients, not in turn": {{0, 0, 2, 0, 0, open}, {2, 2, 0, 0, 0, open}, {4, 0, 2, 0, 0, open}},
-		"clients outweigh probes":      {{0, 0, 2, 2, 2, noProbe}, {2, 0, 2, 0, 0, noProbe}, {4, 0, 2, 0, 0, noProbe}, {6, 0, 2, 0, 3, closed}},
-		"clients inside the firewall":  {{0, 0, 2, 1, 9, closed}, {2, 0, 2, 1, 0, closed}, {60, 0, 2, 1, 0, closed}},
-		"clients arrive":               {{0, 0, 2, 0, 1, closed}, {2, 0, 2, 1, 0, closed}, {12, 0, 2, 1, 0, noProbe}},
-		"flapping":                     {{0, 0, 2, 0, 1, closed}, {2, 2, 0, 0, 0, closed}, {8, 0, 2, 0, 0, closed}, {12, 2, 0, 0, 0, closed}},
+		"one witness is enough":         {{0, 1, 3, 0, 1, open}},
+		"no witness":                    {{0, 0, 0, 0, 1, open}},
+		"nothing answers":               {{0, 0, 1, 0, 1, closed}},
+		"without clients, twice":        {{0, 0, 2, 0, 0, open}, {2, 0, 2, 0, 0, closed}},
+		"without clients, not in turn":  {{0, 0, 2, 0, 0, open}, {2, 2, 0, 0, 0, open}, {4, 0, 2, 0, 0, open}},
+		"without clients, many at once": {{0, 0, 5, 0, 0, open}, {2, 0, 1, 0, 0, closed}},
+		"without clients, one witness":  {{0, 0, 1, 0, 0, open}, {2, 0, 1, 0, 0, open}, {4, 0, 1, 0, 0, open}, {6, 0, 1, 0, 0, closed}},
+		"without clients, loss":         {{0, 0, 1, 0, 0, open}, {2, 0, 2, 0, 0, open}, {4, 1, 0, 0, 0, open}, {6, 0, 1, 0, 0, open}},
+		"clients outweigh probes":       {{0, 0, 2, 2, 2, noProbe}, {2, 0, 2, 0, 0, noProbe}, {4, 0, 2, 0, 0, noProbe}, {6, 0, 2, 0, 3, closed}},
+		"clients inside the firewall":   {{0, 0, 2, 1, 9, closed}, {2, 0, 2, 1, 0, closed}, {60, 0, 2, 1, 0, closed}},
+		"clients arrive":                {{0, 0, 2, 0, 1, closed}, {2, 0, 2, 1, 0, closed}, {12, 0, 2, 1, 0, noProbe}},
+		"flapping":                      {{0, 0, 2, 0, 1, closed}, {2, 2, 0, 0, 0, closed}, {8, 0, 2, 0, 0, closed}, {12, 2, 0, 0, 0, closed}},
 		"a relapse doubles the wait": {
 			{0, 0, 2, 0, 1, closed},
 			{2, 2, 0, 0, 0, closed},
