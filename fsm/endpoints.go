@@ -36,6 +36,9 @@ const (
 	EndpointNoProbe  Verdict = "noprobe"  // clients get answers, but probes do not
 )
 
+// Closed reports whether clients do not reach the endpoint.
+func (v Verdict) Closed() bool { return v == EndpointClosed || v == EndpointNoClient }
+
 // A member that goes back to the previous release cannot withdraw its notes, so they do not last by themselves.
 const (
 	// ClosedAtLeast is the time after which an answered probe overrules [EndpointClosed]. Older probes have left the log by then.

@@ -72,6 +72,7 @@ type Failover struct {
 	offers       map[table.MemberID]*offer // see failover_offers.go
 	steps        []fsm.Handoff
 	budget       float64 // pushes that may be sent now
+	sweptMs      int64   // when a closed endpoint last caused a sweep
 	shown        atomic.Pointer[[]FailoverReport]
 }
 
@@ -96,8 +97,9 @@ func (r *FailoverReport) sameFailure(other *FailoverReport) bool {
 func (r *FailoverReport) Waiting() int { return r.Peers - r.Arrived - r.Elsewhere - r.GivenUp }
 
 type incarnation struct {
-	epoch uint16
-	up    bool
+	epoch  uint16
+	up     bool
+	closed uint32 // the endpoints that it has judged closed, one bit each
 }
 
 // ended is an epoch of another member that is over.

@@ -1,10 +1,6 @@
 package packetpath
 
 import (
-	"net/netip"
-	"slices"
-
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -93,19 +89,6 @@ func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
 // take the client back, unless it has failed since.
 func (s *session) mayRelayAnywhere(now int64) bool {
 	return s.settled() && !s.relaysHere(now) && s.claimed.since(now) < pulseOverdue+failureInLog
-}
-
-// sweepIfClosed begins a sweep if a member has failed with a closed endpoint. That member could still send, so it may have drawn or kept
-// clients that the log has here. The verdict alone is not enough: loss can cause it for an endpoint without clients.
-func (c *Failover) sweepIfClosed(state *fsm.State, failed table.MemberID) {
-	isClosed := func(ep netip.AddrPort) bool { return state.EndpointNote(failed, ep).Verdict == fsm.EndpointClosed }
-	if m, ok := state.Member(failed); !ok || !slices.ContainsFunc(m.Endpoints, isClosed) {
-		return
-	}
-	select {
-	case c.w.root.strays <- struct{}{}:
-	default: // one is due already
-	}
 }
 
 // pinOffered completes the failover of the peers that have taken the offer. The log may have them here already, so no scan finds them.

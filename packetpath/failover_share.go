@@ -21,6 +21,9 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	}
 	for id, was := range c.incarnations {
 		m, isMember := state.Member(id)
+		if isMember && id != c.w.root.member && was.hasJustClosed(incarnationOf(state, m)) {
+			c.sweepStrays()
+		}
 		switch {
 		case !was.up || id == c.w.root.member || state.Settings.RescueRate == 0:
 		case !isMember || m.Status == fsm.StatusDown || m.Epoch != was.epoch && state.Unreached(m) != 0:
@@ -32,7 +35,7 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	c.incarnations = make(map[table.MemberID]incarnation, len(state.Members))
 	for i := range state.Members {
 		m := &state.Members[i]
-		c.incarnations[m.ID] = incarnation{m.Epoch, m.Status == fsm.StatusUp}
+		c.incarnations[m.ID] = incarnationOf(state, m)
 	}
 	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
 	known := len(c.failures)
@@ -47,7 +50,6 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	}
 	for _, failure := range c.failures[known:] {
 		c.pinOffered(failure)
-		c.sweepIfClosed(state, failure.Dead)
 		for shard := range sessionShards {
 			c.w.root.sessions.each(shard, func(s *session) { c.resetIfAlsoAt(s, failure.Dead) })
 		}
@@ -57,6 +59,37 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 		if r := c.failures[i]; r.Peers == 0 && c.incarnations[r.Dead].up {
 			c.failures = slices.Delete(c.failures, i, i+1) // a quick restart
 		}
+	}
+}
+
+func incarnationOf(state *fsm.State, m *fsm.Member) incarnation {
+	now := incarnation{epoch: m.Epoch, up: m.Status == fsm.StatusUp}
+	for i, endpoint := range m.Endpoints {
+		// Unreached would also count missed probes, as of a member that was killed. That needs no sweep: it has drawn no clients since.
+		if state.EndpointNote(m.ID, endpoint).Verdict.Closed() {
+			now.closed |= 1 << i
+		}
+	}
+	return now
+}
+
+// hasJustClosed reports whether a member has judged a further endpoint closed. An endpoint that closes again while it still counts as
+// closed gets no new verdict, but the member ends its epoch.
+func (was incarnation) hasJustClosed(now incarnation) bool {
+	hasEnded := now.epoch != was.epoch || !now.up
+	return was.up && (now.closed&^was.closed != 0 || now.closed != 0 && hasEnded)
+}
+
+// sweepStrays resets the clients of this member whose pulse does not come here. They may relay through a closed endpoint of another member,
+// and no failover would move them, because the log has them here.
+func (c *Failover) sweepStrays() {
+	if c.w.now-c.sweptMs < callTakes {
+		return // the end of the epoch follows the verdict
+	}
+	c.sweptMs = c.w.now
+	select {
+	case c.w.root.strays <- struct{}{}:
+	default: // one is due already
 	}
 }
 

@@ -467,9 +467,9 @@ func (c *handoffManager) idle() bool {
 // work runs all steps that are due.
 func (c *handoffManager) work(state *fsm.State) {
 	w := c.w
-	if m, ok := state.Member(w.root.member); ok && (incarnation{m.Epoch, true}) != c.self {
+	if m, ok := state.Member(w.root.member); ok && (incarnation{epoch: m.Epoch, up: true}) != c.self {
 		c.abandon() // these handoffs belong to an earlier epoch
-		c.self = incarnation{m.Epoch, true}
+		c.self = incarnation{epoch: m.Epoch, up: true}
 	}
 	if w.root.fenced.Load() {
 		c.abandon()

@@ -98,7 +98,7 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 	for _, tc := range []struct {
 		name         string
 		hasOtherPath bool
-		other        string // the state of the other member: well if empty, down, or the family in which it counts as closed
+		other        string // the state of the other member: well if empty, lost, down, or the family in which it counts as closed
 		pulses       string // one every five seconds: x arrives, - does not, and with ! the next packet to the client is lost, too
 		want         int    // resets
 	}{
@@ -109,6 +109,7 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 		{"the client knows no other member", false, "", "xx----", 0},
 		{"one pulse is missing while the other member is closed", false, "IPv4", "xx-", 1},
 		{"the same while it is down", false, "down", "xx-", 1},
+		{"the same while it is lost", false, "lost", "xx-", 1},
 		{"the same on a line that loses packets", false, "IPv4", "xx!xx-", 0},
 		{"the pulse goes on while the other member is closed", true, "IPv4", "xxxx", 0},
 		{"the other member is closed in the other family", true, "IPv6", "xx-", 0},
@@ -118,6 +119,9 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 				switch tc.other {
 				case "IPv4", "IPv6":
 					l.nodes[1].logAsClosed(tc.other == "IPv6")
+					time.Sleep(10 * time.Second) // the sweep that follows the verdict must not count
+				case "lost":
+					l.silent.Store(2)
 				case "down":
 					l.lose(2)
 				}

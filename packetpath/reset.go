@@ -188,21 +188,21 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 		if r.on != nil {
 			r.s.marks.set(markOwedReset, false)
 		}
-	case r.triesLeft > 0 && !w.mayNotReceive(at):
+	case r.triesLeft > 0 && !w.isUnheardWhileClosed(at):
 		w.sendReset(r, at)
 		return
 	}
 	r.step = resetIdle
 }
 
-// mayNotReceive reports whether the log counts the endpoint of a path as closed, and the peer has not just been heard there. Other members
-// then take the peer, and a HELLO from here would bring it back to the dead path.
-func (w *worker) mayNotReceive(at *path) bool {
+// isUnheardWhileClosed reports whether the log counts the endpoint of a path as closed, and the peer has not just been heard there.
+// Other members then take the peer, and a HELLO from here would bring it back to the dead path.
+func (w *worker) isUnheardWhileClosed(at *path) bool {
 	return w.now-at.heard.Load() > resetRetry && w.root.isClosedFor(at)
 }
 
 func (w *worker) beginReset(r *pathReset, at *path) {
-	if w.mayNotReceive(at) {
+	if w.isUnheardWhileClosed(at) {
 		w.beginAsking(r, at)
 		return
 	}

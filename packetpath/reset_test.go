@@ -1,6 +1,7 @@
 package packetpath_test
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 
@@ -12,7 +13,12 @@ import (
 // logAsClosed writes the verdict of a member that clients do not reach its IPv4 or its IPv6 endpoint.
 func (n *node) logAsClosed(v6 bool) {
 	n.Helper()
-	note := fsm.EndpointNote{Endpoint: n.v4, Verdict: fsm.EndpointClosed, Since: time.Now().UnixMilli()}
+	n.logVerdict(v6, fsm.EndpointClosed)
+}
+
+func (n *node) logVerdict(v6 bool, verdict fsm.Verdict) {
+	n.Helper()
+	note := fsm.EndpointNote{Endpoint: n.v4, Verdict: verdict, Since: time.Now().UnixMilli()}
 	if v6 {
 		note.Endpoint = n.v6
 	}
@@ -65,6 +71,8 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 // The log can have a client at one member while the client relays through another, as after a handoff that it followed only in part.
 func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
+	admitsOnlyMembers := func(l *steeredLab) { l.nodes[1].logVerdict(false, fsm.EndpointNoClient) }
+	admitsOnlyClients := func(l *steeredLab) { l.nodes[1].logVerdict(false, fsm.EndpointNoProbe) }
 	fails := func(l *steeredLab) { l.lose(2) }
 	nothing := func(*steeredLab) {}
 	for _, tc := range []struct {
@@ -73,16 +81,19 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 		pulses       int // that come here, the first one just before now
 		wantReset    bool
 	}{
-		{"its epoch ends while an endpoint counts as closed", closes, fails, 0, true},
-		{"the pulse comes here", closes, fails, 4, false},
-		{"the pulse stops afterwards", closes, fails, 1, true},
-		{"it only judges an endpoint closed, as loss may make it do", nothing, closes, 0, false},
+		{"it judges an endpoint closed", nothing, closes, 0, true},
+		{"only members reach the endpoint", nothing, admitsOnlyMembers, 0, true},
+		{"only clients reach it", nothing, admitsOnlyClients, 0, false},
+		{"the pulse comes here", nothing, closes, 4, false},
+		{"the pulse stops afterwards", nothing, closes, 1, true},
+		{"its epoch ends while the endpoint counts as closed", closes, fails, 0, true},
+		{"the endpoint stays closed", closes, nothing, 0, false},
 		{"it fails with open endpoints", nothing, fails, 0, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
 				tc.earlier(l)
-				time.Sleep(10 * time.Second)
+				time.Sleep(10 * time.Second) // the sweep that follows an earlier verdict must not count
 				c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
 				for i := range 4 {
 					next := time.Now().Add(5 * time.Second)
@@ -106,21 +117,29 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 // A member that takes a client because of a HELLO does not know where that client relays. Only the next pulse shows it.
 func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
 	for _, tc := range []struct {
-		name      string
-		wait      time.Duration // between the HELLO and the failure
-		hasPulse  bool
-		wantReset bool
+		name         string
+		formerLives  bool          // the member that had the client before
+		wait         time.Duration // between the HELLO and the failure
+		hasPulse     bool
+		onlyRestarts bool // the member that fails
+		wantReset    bool
 	}{
-		{"no pulse has come", 3 * time.Second, false, true},
-		{"its pulse comes here", 3 * time.Second, true, false},
-		{"the log has had time to follow its pulse", 20 * time.Second, false, false},
+		{name: "no pulse has come", wait: 3 * time.Second, wantReset: true},
+		{name: "it has come from a member that lives", formerLives: true, wait: 3 * time.Second, wantReset: true},
+		{name: "its pulse comes here", wait: 3 * time.Second, hasPulse: true},
+		{name: "the log has had time to follow its pulse", wait: 20 * time.Second},
+		{name: "the member has only begun another epoch", wait: 3 * time.Second, onlyRestarts: true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inCluster(t, 3, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
 				l.rescue(nil)
 				c := started(l.clientAt(2, 1, "192.0.2.7:40000"))
-				l.nodes[2].stop()
-				l.lose(3)
+				witnesses := []table.MemberID{1, 3}
+				if !tc.formerLives {
+					l.nodes[2].stop()
+					l.lose(3)
+					witnesses = witnesses[:1]
+				}
 				time.Sleep(time.Second)
 				c.at = l.nodes[0]
 				started(c.client)
@@ -131,10 +150,16 @@ func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
 				if tc.hasPulse {
 					c.sendPulse()
 				}
-				l.nodes[1].stop()
-				l.apply(&fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{1}})
-				if hellos, _ := c.reports(); (len(hellos) > 0) != tc.wantReset {
-					t.Errorf("the client got %d HELLOs; want a reset: %t", len(hellos), tc.wantReset)
+				before := l.count(packetpath.PathResets)
+				if failed := l.nodes[1]; tc.onlyRestarts {
+					l.apply(&fsm.MemberUp{ID: 2, Name: "m2", Endpoints: []netip.AddrPort{failed.v4, failed.v6}, Version: "test"})
+				} else {
+					failed.stop()
+					l.apply(&fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: witnesses})
+				}
+				c.live(3 * time.Second)
+				if resets := l.count(packetpath.PathResets) - before; (resets > 0) != tc.wantReset {
+					t.Errorf("%d resets; want any: %t", resets, tc.wantReset)
 				}
 			})
 		})

@@ -56,9 +56,7 @@ type finding struct {
 	hold      time.Duration // for how long it must
 }
 
-func (f *finding) closed() bool {
-	return f.verdict == fsm.EndpointClosed || f.verdict == fsm.EndpointNoClient
-}
+func (f *finding) closed() bool { return f.verdict.Closed() }
 
 // judge updates the verdict after a check.
 func (f *finding) judge(e *evidence, now time.Time) {
