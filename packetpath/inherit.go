@@ -23,7 +23,7 @@ import (
 // version can add both. Times are ms by the clock of the first record. Endpoints are encoded as in VL1.
 //
 //	head     clock 8 | listen addresses, in the order of their index
-//	session  identity 71 | key | version 8 | planet 8 | heard 8 | observed 8 | probe 1 | for each family: muted until 8, target 4 |
+//	session  identity 71 | key | version 8 | planet 8 | heard 8 | observed 8 | probe 1 | unused 24 |
 //	         number of partners 1 | partners, 5 each | number of paths 1 | paths
 //	path     endpoint | local endpoint | index of the listen address 2 | flags 1 | port in its HELLO 2 | round trip 4 |
 //	         heard 8 | proved 8 | kept 8 | echoed 8 | ID of that ECHO 8
@@ -33,6 +33,10 @@ const (
 	recordSession = 2
 	recordLike    = 3
 )
+
+// unusedHandoffBytes are where older versions describe the handoffs of a session. Handoffs end with the process, as at a restart: only its
+// handoff manager would end the silence towards the peer if the target failed.
+const unusedHandoffBytes = 24
 
 // Flags of a path: what it is confirmed for, and which pointers of its session lead to it.
 const (
@@ -144,9 +148,7 @@ func (e *exporter) session(s *session) {
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.version.Load()), s.planet.Load())
 	b = binary.BigEndian.AppendUint64(appendTimes(b, &s.heard), uint64(s.observed.ms()))
 	b = append(b, byte(index(s.probe.Load())))
-	for i := range s.leaving {
-		b = binary.BigEndian.AppendUint32(appendTimes(b, &s.leaving[i].until), s.leaving[i].to.Load())
-	}
+	b = append(b, make([]byte, unusedHandoffBytes)...)
 	count := len(b)
 	b = append(b, 0)
 	if p := s.partners.Load(); p != nil {
@@ -300,10 +302,7 @@ func (d *importer) session() *session {
 	s.heard.Store(d.time())
 	s.observed.set(d.time())
 	s.probe.Store(d.number(1) != 0)
-	for i := range s.leaving {
-		s.leaving[i].until.Store(d.time())
-		s.leaving[i].to.Store(uint32(d.number(4)))
-	}
+	d.take(unusedHandoffBytes)
 	for range d.number(1) {
 		s.partnersOrNew().add(vl1.Address(d.number(vl1.AddressLen)))
 	}

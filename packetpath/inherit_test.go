@@ -50,6 +50,35 @@ func TestSuccessorInheritsSessions(t *testing.T) {
 	})
 }
 
+// No handoff manager of the successor follows an earlier handoff. So nothing would end the silence if the target failed.
+func TestSuccessorServesAClientThatWasJustHandedOff(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		c.at = l.nodes[1]
+		started(c.client)
+		if member := c.memberInLog(); member != 2 {
+			t.Fatalf("the log has the client at member %d, want 2", member)
+		}
+		var export bytes.Buffer
+		if err := l.root.Export(&export); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.succeed(export.Bytes()); err != nil {
+			t.Fatal(err)
+		}
+
+		l.nodes[1].stop()
+		l.lose(2)
+		c.at = l.nodes[0]
+		started(c.client)
+		if member := c.memberInLog(); member != 1 {
+			t.Errorf("the log has the client at member %d, want 1", member)
+		}
+	})
+}
+
 func FuzzImport(f *testing.F) {
 	f.Add(uint16(0), []byte{9, 0, 1, 7})
 	for at := range uint16(60) {
