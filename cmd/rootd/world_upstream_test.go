@@ -398,6 +398,23 @@ func TestUpstreamMovesDevices(t *testing.T) {
 	})
 }
 
+// TestUpstreamMeasuresAgain: a device gets the nearest member within minutes, even if that member has missed the first measurements.
+func TestUpstreamMeasuresAgain(t *testing.T) {
+	long(t)
+	besideForeignPlanet(t, standAlone, threeMembers, func(g *guest) {
+		g.arrive(false)
+		s, nearest := g.stock(sanFrancisco), g.hosts[2]
+		g.part(s.place, nearest.place, true)
+		s.join(g.adopted).findsService(g.adopted, 3*time.Second)
+		time.Sleep(20 * time.Second)
+		if s.member(g.root().Address) == nearest {
+			g.Fatal("the device is at a member that it does not reach")
+		}
+		g.part(s.place, nearest.place, false)
+		g.until("the device is at the nearest member", 2*time.Minute, func() bool { return s.member(g.root().Address) == nearest })
+	})
+}
+
 // TestUpstreamFindsSilentDevices: after a restart of the only member, a change reaches a device that has not asked yet.
 func TestUpstreamFindsSilentDevices(t *testing.T) {
 	withBothRoots(t, oneMember, func(g *guest) {

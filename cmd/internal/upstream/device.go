@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"container/heap"
 	"math"
 	"net/netip"
@@ -93,11 +94,14 @@ type path struct {
 	confirmed bool           // the device has answered an ECHO here
 	sentTo    netip.AddrPort // this member's endpoint, as the device's HELLO has it
 	heard     int64
-	rtt       int64
 
+	rtt, earlierRTT  int64 // the last two samples; 0: none
 	echoed, answered int64
 	echoIDs          []uint64 // of the ECHOs since the last answer
 }
+
+// shorterRTT returns the shorter of the last two round trips, so that one late answer does not move a device away.
+func (p *path) shorterRTT() int64 { return min(p.rtt, cmp.Or(p.earlierRTT, p.rtt)) }
 
 // device returns the device with an address, or nil.
 func (n *Node) device(a vl1.Address) *device {

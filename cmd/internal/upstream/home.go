@@ -54,11 +54,12 @@ type housekeeping struct {
 
 	repinAt int64 // when all identities are pinned again; 0: no need
 
-	surveyedAt int64
-	surveyAt   int64
-	decideAt   int64 // when the answers to the last survey are in; 0: there is none
-	surveys    int
-	offers     map[table.MemberID]int64 // round trips to other members
+	surveyedAt  int64
+	surveyAt    int64
+	decideAt    int64 // when the answers to the last survey are in; 0: there is none
+	surveys     int
+	surveysHere int                      // on the direct path to this home, since a member last became available
+	offers      map[table.MemberID]int64 // round trips to other members
 }
 
 // visit does what is due for a device, and returns when the next visit is. It is called with the lock held.
@@ -229,7 +230,7 @@ func (l *loop) betterHome(d *device) table.MemberID {
 	switch {
 	case draining:
 		return l.members.successor(d.id.Address, best)
-	case best != 0 && (d.main == nil || isWorthAMove(&l.state.Settings.Steering, d.main.rtt, offers[best])):
+	case best != 0 && (d.main == nil || isWorthAMove(&l.state.Settings.Steering, d.main.shorterRTT(), offers[best])):
 		return best
 	}
 	return 0

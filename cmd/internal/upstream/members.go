@@ -108,7 +108,7 @@ func (l *loop) followMembers(next members) {
 			d.announceAt = 0
 		}
 		if d.Home == l.self && joined {
-			d.surveyAt = min(d.surveyAt, l.now+surveyNewAfter+d.jitter(surveyNewAfter/2))
+			d.surveyAt, d.surveysHere = min(d.surveyAt, l.now+surveyNewAfter+d.jitter(surveyNewAfter/2)), 0
 		}
 		d.mu.Unlock()
 		d.due = min(d.due, l.now) // keeps the order of the heap

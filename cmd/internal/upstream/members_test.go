@@ -88,3 +88,19 @@ func TestWorthAMove(t *testing.T) {
 		}
 	}
 }
+
+func TestOneLateAnswerDoesNotCount(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		earlier, last, want int64
+	}{
+		{"the first sample", 0, 80, 80},
+		{"the last answer was late", 10, 80, 10},
+		{"the one before was late", 80, 10, 10},
+		{"the path has become slower", 80, 90, 80},
+	} {
+		if got := (&path{earlierRTT: c.earlier, rtt: c.last}).shorterRTT(); got != c.want {
+			t.Errorf("%s: %d ms, want %d", c.name, got, c.want)
+		}
+	}
+}

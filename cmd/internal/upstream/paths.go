@@ -21,7 +21,8 @@ const (
 
 	surveyFor     = 1_000 // until the answers are in
 	surveyEvery   = 30 * 60_000
-	surveyMore    = 60_000 // for the members that did not fit into the last push
+	surveyMore    = 60_000 // after each of the first surveys, and for the members that did not fit into the last push
+	firstSurveys  = 3      // at a new home: each has only one sample per member, which may be late or lost
 	maxSurveyed   = 8      // a client takes so many endpoints of a kind from one push
 	pushesForPins = 2      // are kept free in a row of pushes
 )
@@ -102,6 +103,7 @@ func (l *loop) survey(d *device) int64 {
 	if len(d.main.echoIDs) == 0 && l.now-d.main.answered > checkedFor {
 		l.challenge(l.w, d, c, d.main)
 	}
+	d.surveysHere++
 	l.awaitOffers(d)
 	return d.decideAt
 }
@@ -110,7 +112,7 @@ func (l *loop) awaitOffers(d *device) {
 	d.surveys++
 	d.surveyedAt = l.now
 	d.decideAt, d.surveyAt = l.now+surveyFor, l.now+surveyEvery+d.jitter(surveyEvery/4)
-	if d.surveys*(maxSurveyed-1) < len(l.members.available)-1 {
+	if d.surveysHere < firstSurveys || d.surveys*(maxSurveyed-1) < len(l.members.available)-1 {
 		d.surveyAt = l.now + surveyMore
 	}
 }

@@ -211,7 +211,7 @@ func (n *Node) confirm(w packetpath.Wire, d *device, at *path, p vl1.Packet) {
 		return
 	}
 	if id == at.echoIDs[len(at.echoIDs)-1] || at.rtt == 0 {
-		at.rtt = max(1, w.Now()-at.echoed)
+		at.rtt, at.earlierRTT = max(1, w.Now()-at.echoed), at.rtt
 	}
 	fresh := !at.confirmed
 	at.confirmed, at.answered, at.echoIDs = true, w.Now(), at.echoIDs[:0]
