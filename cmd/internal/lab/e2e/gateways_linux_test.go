@@ -71,8 +71,21 @@ func inOffice(t *testing.T, f func(*office)) {
 	o.invite(o.pi1, "--gateway "+officeLAN)
 	o.pi2.must(`while program=$(command -v iptables) && [ -x "$program" ]; do mount --bind /dev/null "$program"; hash -r; done`)
 	o.invite(o.pi2, "--gateway "+officeLAN)
+	defer o.explainFailure()
 	o.reachPrinter()
 	f(o)
+}
+
+// explainFailure logs the paths of the devices, and the mappings of the office's router, if the test has failed.
+func (o *office) explainFailure() {
+	if !o.Failed() {
+		return
+	}
+	for _, c := range []*container{o.pi1, o.pi2, o.laptop, o.tablet} {
+		o.Log(c.try("cat /run/name; %s peers", c.cli()))
+	}
+	o.Log(o.members[0].try("%s peer list", o.rootctl()))
+	o.Log(o.router.try("grep udp /proc/net/nf_conntrack"))
 }
 
 // addServer adds a machine with a public address.

@@ -163,6 +163,18 @@ func (l *moonLab) isDirect(from, to *whyClient) bool {
 	})
 }
 
+// explainFailure logs where the devices are, and why, if the test has failed.
+func (l *moonLab) explainFailure() {
+	if !l.Failed() {
+		return
+	}
+	l.Log(l.ctlAt(0, "upstream", "devices"))
+	for _, c := range l.clients {
+		l.Log(l.ctlAt(0, "explain", c.address))
+		l.Log(l.cli(c, "peers"))
+	}
+}
+
 // TestMoon has devices with the default planet that find no direct path to each other.
 func TestMoon(t *testing.T) {
 	t.Parallel()
@@ -223,6 +235,7 @@ func TestMoonOfThreeMembers(t *testing.T) {
 	}
 	l := newMoonLab(t, bin, []float64{0, 12, 24}, []moonHome{{0, internet.Forgetful}, {24, internet.Forgetful}})
 	a, b := l.clients[0], l.clients[1]
+	defer l.explainFailure()
 	l.runInstallCommand(a)
 	l.runInstallCommand(b)
 	l.await("each device is at its nearest member", func() bool {
