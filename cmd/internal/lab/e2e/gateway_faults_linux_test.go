@@ -286,7 +286,7 @@ func TestGatewayPlannedSwitch(t *testing.T) {
 
 // TestGatewayWithoutCluster: no packet is lost while no member runs. ROOTD_GATEWAY_OUTAGE sets for how long.
 func TestGatewayWithoutCluster(t *testing.T) {
-	inOffice(t, func(o *office) {
+	(&office{ownPorts: true}).run(t, func(o *office) {
 		lasts := durationFromEnv(t, "ROOTD_GATEWAY_OUTAGE", 90*time.Second) // systems check a MAC after at most a minute
 		gateway, _ := o.usedBy(o.laptop)
 		o.awaitGateway(gateway)

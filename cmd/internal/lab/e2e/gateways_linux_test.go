@@ -29,6 +29,9 @@ type office struct {
 	programs binaries
 	clients  [2]string
 	machines int
+	// ownPorts gives each device another port. If two share one, the router can show the member of a device another port than its
+	// partners, and the device gets no direct path.
+	ownPorts bool
 
 	members         []*container
 	router          *container // of the office
@@ -45,6 +48,12 @@ const (
 
 func inOffice(t *testing.T, f func(*office)) {
 	t.Helper()
+	new(office).run(t, f)
+}
+
+// run builds the office, and calls f in its namespace.
+func (o *office) run(t *testing.T, f func(*office)) {
+	t.Helper()
 	t.Parallel() // real clients mostly wait for their timers
 	clients := testenv.ZeroTier(t)
 	if os.Geteuid() != 0 {
@@ -58,7 +67,7 @@ func inOffice(t *testing.T, f func(*office)) {
 	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
 		run(t, "ip "+command)
 	}
-	o := &office{T: t, programs: binaries{dir}, clients: [2]string{clients.One, clients.Other}}
+	o.T, o.programs, o.clients = t, binaries{dir}, [2]string{clients.One, clients.Other}
 	o.startCluster()
 	o.router = o.addRouter(7)
 	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)
@@ -124,7 +133,11 @@ func (o *office) addMachine(router *container, ip string, version int) *containe
 
 func (o *office) addDevice(name string, router *container, ip string, version int) *container {
 	c := o.addMachine(router, ip, version)
-	c.must(`echo '{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false}}' >%s/local.conf`, c.home)
+	settings := `"portMappingEnabled": false, "allowTcpFallbackRelay": false`
+	if o.ownPorts {
+		settings += fmt.Sprintf(`, "primaryPort": %d`, 10_000+o.machines)
+	}
+	c.must(`echo '{"settings": {%s}}' >%s/local.conf`, settings, c.home)
 	c.must("echo %s >/run/name", name)
 	c.start(o.planet)
 	return c
