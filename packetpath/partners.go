@@ -48,6 +48,16 @@ func (s *session) partnersOrNew() *partners {
 	return s.partners.Load()
 }
 
+// all yields the partners, oldest first.
+func (p *partners) all(yield func(vl1.Address) bool) {
+	oldest := p.added.Load()
+	for i := range uint32(maxPartners) {
+		if a := vl1.Address(p.slots[(oldest+i)%maxPartners].Load() &^ pendingPartner); a != 0 && !yield(a) {
+			return
+		}
+	}
+}
+
 func (p *partners) slotOf(a vl1.Address) *atomic.Uint64 {
 	for i := range p.slots {
 		if p.slots[i].Load()&^pendingPartner == uint64(a) {
@@ -156,11 +166,22 @@ func (w *worker) retestPartners(s *session) {
 	if p == nil || !w.isClient(s) {
 		return
 	}
-	for i := range p.slots {
-		if partner := vl1.Address(p.slots[i].Load() &^ pendingPartner); partner != 0 {
-			w.retestPeer(partner)
-		}
+	for partner := range p.all {
+		w.retestPeer(partner)
 	}
+}
+
+// allowIntroductions makes the introductions of a peer to its partners due. Its reset may have left a working direct path unused: clients
+// limit the ECHOs that they answer, and test such a path again only after 14 s. Partners that are not relayed cause no introduction.
+func (w *worker) allowIntroductions(s *session) {
+	p := s.partners.Load()
+	if p == nil {
+		return
+	}
+	for partner := range p.all {
+		w.root.pairs.Forget(s.id.Address, partner)
+	}
+	w.revoke(s.id.Address) // the express lane introduces nobody
 }
 
 // retestPeer has a peer reset by the member that serves it.
@@ -218,11 +239,9 @@ func (w *worker) sendPartners(to table.MemberID, s *session) {
 		return
 	}
 	var space [(1 + maxPartners) * vl1.AddressLen]byte
-	b, oldest := s.id.Address.Append(space[:0]), p.added.Load()
-	for i := range uint32(maxPartners) {
-		if a := vl1.Address(p.slots[(oldest+i)%maxPartners].Load() &^ pendingPartner); a != 0 {
-			b = a.Append(b)
-		}
+	b := s.id.Address.Append(space[:0])
+	for partner := range p.all {
+		b = partner.Append(b)
 	}
 	w.notify(to, kindPartners, b)
 }

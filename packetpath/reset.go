@@ -193,6 +193,7 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 		return
 	}
 	r.step = resetIdle
+	w.allowIntroductions(r.s) // the last HELLOs were a second ago, so all clients answer an ECHO again
 }
 
 // isUnheardWhileClosed reports whether the log counts the endpoint of a path as closed, and the peer has not just been heard there.

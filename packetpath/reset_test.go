@@ -68,6 +68,44 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 	}
 }
 
+// A client drops an ECHO that closely follows another one. So partners that are both reset twice stop using a direct path that works.
+func TestPartnersThatRelayAfterAResetAreIntroducedAgain(t *testing.T) {
+	for _, tc := range []struct {
+		name           string
+		members        int
+		reset, relayed bool
+		want           int // introductions of each
+	}{
+		{name: "at one member", members: 1, reset: true, relayed: true, want: 1},
+		{name: "at two members", members: 2, reset: true, relayed: true, want: 1},
+		{name: "their direct path works", members: 1, reset: true},
+		{name: "they were not reset", members: 1, relayed: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inCluster(t, tc.members, nil, func(l *lab) {
+				a, b := l.partners()
+				if tc.reset {
+					a = a.roam("198.51.100.7:40000")
+					b.reports()
+					a.reports()
+				}
+				time.Sleep(5 * time.Second) // far less than the interval between introductions
+				b.reports()
+				a.reports()
+				if tc.relayed {
+					a.raw(frame(a, b, 0))
+					a.raw(frame(a, b, 0))
+				}
+				for _, c := range []*client{a, b} {
+					if _, introduced := c.reports(); len(introduced) != tc.want {
+						t.Errorf("%v is introduced to %v, want %d introductions", c.addr, introduced, tc.want)
+					}
+				}
+			})
+		})
+	}
+}
+
 // The log can have a client at one member while the client relays through another, as after a handoff that it followed only in part.
 func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
