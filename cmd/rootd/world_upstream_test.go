@@ -415,6 +415,53 @@ func TestUpstreamMeasuresAgain(t *testing.T) {
 	})
 }
 
+// TestUpstreamMeasuresAgainForANewMember: the same holds if the nearest member comes up long after the device.
+func TestUpstreamMeasuresAgainForANewMember(t *testing.T) {
+	long(t)
+	besideForeignPlanet(t, standAlone, threeMembers, func(g *guest) {
+		g.arrive(false)
+		s, nearest := g.stock(sanFrancisco), g.hosts[2]
+		g.part(s.place, nearest.place, true)
+		s.join(g.adopted).findsService(g.adopted, 3*time.Second)
+		nearest.kill()
+		time.Sleep(5 * time.Minute) // the home makes its first measurements
+		nearest.start()
+		g.settle()
+		time.Sleep(95 * time.Second) // it measures 60 to 90 s after a member has come up
+		g.part(s.place, nearest.place, false)
+		g.until("the device is at the nearest member", 2*time.Minute, func() bool { return s.member(g.root().Address) == nearest })
+	})
+}
+
+// TestUpstreamMovesOnAnUnsteadyLine: the line to a device's member always becomes the slowest one. The device leaves the first members
+// within minutes, but it does not keep moving at that rate.
+func TestUpstreamMovesOnAnUnsteadyLine(t *testing.T) {
+	long(t)
+	besideForeignPlanet(t, standAlone, threeMembers, func(g *guest) {
+		g.arrive(false)
+		s := g.stock(sanFrancisco).join(g.adopted)
+		s.findsService(g.adopted, 3*time.Second)
+		home := g.hosts[2]
+		g.until("the device is at the nearest member", 10*time.Second, func() bool { return s.member(g.root().Address) == home })
+		movesIn := func(d time.Duration) (moves int) {
+			for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(time.Second) {
+				if now := s.member(g.root().Address); now != nil && now != home {
+					g.setWeather(home.place, s.place, weather{})
+					home, moves = now, moves+1
+				}
+				g.setWeather(home.place, s.place, weather{queue: 400 * time.Millisecond})
+			}
+			return moves
+		}
+		if moves := movesIn(12 * time.Minute); moves < 3 {
+			g.Errorf("the device has moved %d times in the first 12 minutes, want at least 3", moves)
+		}
+		if moves := movesIn(8 * time.Minute); moves > 0 {
+			g.Errorf("the device has moved %d times in the next 8 minutes, want none", moves)
+		}
+	})
+}
+
 // TestUpstreamFindsSilentDevices: after a restart of the only member, a change reaches a device that has not asked yet.
 func TestUpstreamFindsSilentDevices(t *testing.T) {
 	withBothRoots(t, oneMember, func(g *guest) {

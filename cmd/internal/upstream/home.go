@@ -58,7 +58,7 @@ type housekeeping struct {
 	surveyAt    int64
 	decideAt    int64 // when the answers to the last survey are in; 0: there is none
 	surveys     int
-	surveysHere int                      // on the direct path to this home, since a member last became available
+	surveysHere int                      // by this member on the direct path, since a member last became available
 	offers      map[table.MemberID]int64 // round trips to other members
 }
 
@@ -149,7 +149,7 @@ func (l *loop) setHome(d *device, home table.MemberID) {
 		l.homed.Add(1)
 	}
 	d.Home, d.unconfirmed = home, nil
-	d.housekeeping = housekeeping{since: l.now, surveyAt: l.now, surveys: d.surveys}
+	d.housekeeping = housekeeping{since: l.now, surveyAt: l.now, surveys: d.surveys, surveysHere: d.surveysHere}
 	d.unpin()
 }
 

@@ -107,8 +107,11 @@ func (l *loop) followMembers(next members) {
 		if d.Home == l.self && grew {
 			d.announceAt = 0
 		}
+		if joined {
+			d.surveysHere = 0
+		}
 		if d.Home == l.self && joined {
-			d.surveyAt, d.surveysHere = min(d.surveyAt, l.now+surveyNewAfter+d.jitter(surveyNewAfter/2)), 0
+			d.surveyAt = min(d.surveyAt, l.now+surveyNewAfter+d.jitter(surveyNewAfter/2))
 		}
 		d.mu.Unlock()
 		d.due = min(d.due, l.now) // keeps the order of the heap

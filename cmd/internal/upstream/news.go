@@ -184,7 +184,7 @@ func (l *loop) moveHome(d *device, news *deviceNews) {
 	if d.Home != l.self {
 		return
 	}
-	d.online, d.surveyAt = true, l.now+surveyMore
+	d.online, d.surveyAt = true, l.nextSurvey(d)
 	if d.main != nil && l.now-d.main.heard > spareFor {
 		d.dropMain()
 	}

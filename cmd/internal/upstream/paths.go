@@ -111,10 +111,16 @@ func (l *loop) survey(d *device) int64 {
 func (l *loop) awaitOffers(d *device) {
 	d.surveys++
 	d.surveyedAt = l.now
-	d.decideAt, d.surveyAt = l.now+surveyFor, l.now+surveyEvery+d.jitter(surveyEvery/4)
+	d.decideAt, d.surveyAt = l.now+surveyFor, l.nextSurvey(d)
+}
+
+// nextSurvey returns when a device is measured again. A member makes its first surveys only once, even if the device returns to it.
+// Otherwise a line with jitter could move the device every minute.
+func (l *loop) nextSurvey(d *device) int64 {
 	if d.surveysHere < firstSurveys || d.surveys*(maxSurveyed-1) < len(l.members.available)-1 {
-		d.surveyAt = l.now + surveyMore
+		return l.now + surveyMore
 	}
+	return l.now + surveyEvery + d.jitter(surveyEvery/4)
 }
 
 // endpointsFor returns the endpoints of members for a push. In a large cluster they take turns.
