@@ -174,60 +174,101 @@ func s3Error(w http.ResponseWriter, status int, code, why string) {
 	fmt.Fprintf(w, "<?xml version=\"1.0\" encoding=\"UTF-8\"?><Error><Code>%s</Code><Message>%s</Message></Error>", code, why)
 }
 
-// TestBackupsToS3 runs the backup agent against an S3-compatible server. It covers retention, multipart uploads, store failures, the
-// alarm, and a restore into a new cluster.
+// storeFailures has, for each failure mode, the words with which rootctl status gives its cause.
+var storeFailures = map[string]string{
+	storeRefuses: "the credentials need", storeBreaks: backupPrefix, storeFull: "make room there", storeRots: "damaged",
+}
+
+const backupPrefix = "s3://backups/root/alice"
+
+// backingUpTo returns a member, not yet started, that makes a backup every second. It keeps three, and raises the alarm after five seconds.
+func (b binaries) backingUpTo(t *testing.T, store *bucket) *procs.Member {
+	t.Helper()
+	return procs.MemberTest(t, b.rootd(), "-name", "m1",
+		"-backup-store", backupPrefix, "-backup-s3-endpoint", store.url, "-backup-s3-region", "us-east-1",
+		"-backup-s3-credentials", secretFile(t, store.access+"\n"+store.secret+"\n"), "-backup-recipients", testRecipient,
+		"-backup-every", "1s", "-backup-max-age", "5s",
+		"-backup-keep-last", "3", "-backup-keep-hourly", "0", "-backup-keep-daily", "0", "-backup-keep-weekly", "0", "-backup-keep-monthly", "0")
+}
+
+func secretFile(t *testing.T, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "secret")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// failUntilAlarm keeps the store in a failure mode until the member has raised the alarm, and checks that its status gives the cause.
+func (b binaries) failUntilAlarm(t *testing.T, m *procs.Member, store *bucket, state string) {
+	t.Helper()
+	failures := gauge(t, m, "rootd_backup_failures_total")
+	store.state.Store(state)
+	defer store.state.Store(storeWell)
+	eventually(t, "an alarm when the store "+state, func() bool {
+		return gauge(t, m, "rootd_backup_failures_total") > failures+1 && gauge(t, m, "rootd_backup_overdue") == 1
+	})
+	output := b.ctl(t, m, "status")
+	t.Logf("the store %s: %s", state, strings.Join(status(t, m).Problems, "; "))
+	hasCause := strings.Contains(output, "the newest backup is") && strings.Contains(output, storeFailures[state])
+	if !hasCause || strings.Contains(output, store.secret) {
+		t.Errorf("the store %s, and rootctl status prints:\n%s", state, output)
+	}
+}
+
+// TestBackupAlarmEnds checks that the alarm ends by itself after each failure of the store. The state is small, because a backup that
+// takes longer than backup.max_age is already too old when it is complete.
+func TestBackupAlarmEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts processes")
+	}
+	t.Parallel()
+	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
+	store := newBucket(t)
+	m := b.backingUpTo(t, store)
+	startAndWait(t, m)
+	eventually(t, "a backup is made", func() bool { return gauge(t, m, "rootd_backups_total") >= 1 })
+	for state := range storeFailures {
+		b.failUntilAlarm(t, m, store, state)
+		eventually(t, "no alarm after the store "+state, func() bool { return gauge(t, m, "rootd_backup_overdue") == 0 })
+	}
+}
+
+// TestBackupsToS3 runs the backup agent against an S3-compatible server. It covers retention, multipart uploads, store failures, and a
+// restore into a new cluster.
 func TestBackupsToS3(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
-	store, secrets := newBucket(t), t.TempDir()
-	file := func(name, text string) string {
-		t.Helper()
-		path := filepath.Join(secrets, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	const where = "s3://backups/root/alice"
-	m := procs.MemberTest(t, b.rootd(), "-name", "m1", "-backup-store", where, "-backup-s3-endpoint", store.url, "-backup-s3-region", "us-east-1",
-		"-backup-s3-credentials", file("credentials", store.access+"\n"+store.secret+"\n"), "-backup-recipients", testRecipient,
-		"-backup-every", "1s", "-backup-max-age", "5s", "-backup-keep-last", "3", "-backup-keep-hourly", "0", "-backup-keep-daily", "0", "-backup-keep-weekly", "0", "-backup-keep-monthly", "0")
+	store := newBucket(t)
+	m := b.backingUpTo(t, store)
 	populate(t, m, 250_000)
 	startAndWait(t, m)
 	f := &fleet{rig.New(t, b.rootd())}
 	f.Members = append(f.Members, m)
 
 	eventually(t, "backups are made", func() bool { return gauge(t, m, "rootd_backups_total") >= 5 })
-	eventually(t, "old ones are removed", func() bool { return len(b.stored(t, store, where)) == 3 })
-	list := b.stored(t, store, where)
+	eventually(t, "old ones are removed", func() bool { return len(b.stored(t, store, backupPrefix)) == 3 })
+	list := b.stored(t, store, backupPrefix)
 	if list[0].Bytes < 17<<20 || !list[0].Taken.After(list[1].Taken) || store.parts.Load() < 10 {
 		t.Fatalf("the store has %+v; %d parts were uploaded", list, store.parts.Load())
 	}
 	t.Logf("an archive of %d bytes; %d parts; the last took %v s", list[0].Bytes, store.parts.Load(), gauge(t, m, "rootd_backup_duration_seconds"))
-	if output := b.ctl(t, m, "planet", "key", "status", "-o", "json"); !strings.Contains(output, `"safe": true`) || !strings.Contains(output, where) {
+	if output := b.ctl(t, m, "planet", "key", "status", "-o", "json"); !strings.Contains(output, `"safe": true`) || !strings.Contains(output, backupPrefix) {
 		t.Errorf("rootctl planet key status:\n%s", output)
 	}
-	for state, why := range map[string]string{storeRefuses: "the credentials need", storeBreaks: where, storeFull: "make room there", storeRots: "damaged"} {
-		good := b.stored(t, store, where)
-		failures := gauge(t, m, "rootd_backup_failures_total")
-		store.state.Store(state)
-		eventually(t, "an alarm when the store "+state, func() bool {
-			return gauge(t, m, "rootd_backup_failures_total") > failures+1 && gauge(t, m, "rootd_backup_overdue") == 1
-		})
-		output := b.ctl(t, m, "status")
-		t.Logf("the store %s: %s", state, strings.Join(status(t, m).Problems, "; "))
-		if !strings.Contains(output, "the newest backup is") || !strings.Contains(output, why) || strings.Contains(output, store.secret) {
-			t.Errorf("the store %s, and rootctl status prints:\n%s", state, output)
-		}
-		store.state.Store(storeWell)
-		left := b.stored(t, store, where)
+	for state := range storeFailures {
+		good := b.stored(t, store, backupPrefix)
+		b.failUntilAlarm(t, m, store, state)
+		left := b.stored(t, store, backupPrefix)
 		if len(left) < 3 || left[0].Index < good[0].Index {
 			t.Errorf("the store %s: backups before: %+v, after: %+v", state, good, left)
 		}
-		eventually(t, "no alarm", func() bool { return gauge(t, m, "rootd_backup_overdue") == 0 })
+		made := gauge(t, m, "rootd_backups_total")
+		eventually(t, "a new backup after the store "+state, func() bool { return gauge(t, m, "rootd_backups_total") > made })
 	}
 	for u := range store.client(t).ListIncompleteUploads(t.Context(), "backups", "", true) {
 		t.Errorf("parts of an upload that failed are left: %+v", u)
@@ -239,12 +280,12 @@ func TestBackupsToS3(t *testing.T) {
 	if err := os.RemoveAll(m.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	archive := filepath.Join(secrets, "alice.rootd")
-	key := file("backup.key", testKey+"\n")
-	if output := b.fetch(t, store, "fetch", where, archive); !strings.Contains(output, "only its size was checked") {
+	archive := filepath.Join(t.TempDir(), "alice.rootd")
+	key := secretFile(t, testKey+"\n")
+	if output := b.fetch(t, store, "fetch", backupPrefix, archive); !strings.Contains(output, "only its size was checked") {
 		t.Errorf("rootctl snapshot fetch without the key:\n%s", output)
 	}
-	output := b.fetch(t, store, "fetch", where, archive, "--archive-key", key)
+	output := b.fetch(t, store, "fetch", backupPrefix, archive, "--archive-key", key)
 	if !strings.Contains(output, "verified") || strings.Contains(output, store.secret) {
 		t.Errorf("rootctl snapshot fetch:\n%s", output)
 	}
@@ -275,12 +316,8 @@ func TestSilentBackupStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	credentials := filepath.Join(t.TempDir(), "s3")
-	if err := os.WriteFile(credentials, []byte("backup\nsecret\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	m := procs.MemberTest(t, b.rootd(), "-name", "m1", "-backup-store", "s3://backups/alice", "-backup-s3-endpoint", "http://"+silent.Addr().String(),
-		"-backup-s3-credentials", credentials)
+		"-backup-s3-credentials", secretFile(t, "backup\nsecret\n"))
 	startAndWait(t, m)
 	const problem = "s3://backups/alice has not answered for"
 	eventually(t, "status names the store", func() bool { return strings.Contains(strings.Join(status(t, m).Problems, "\n"), problem) })
