@@ -193,7 +193,9 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 		return
 	}
 	r.step = resetIdle
-	w.allowIntroductions(r.s) // the last HELLOs were a second ago, so all clients answer an ECHO again
+	// If HELLOs were sent, the last ones were a second ago, so all clients answer an ECHO again. If none were, this costs at most one
+	// introduction for each relayed partner.
+	w.allowIntroductions(r.s)
 }
 
 // isUnheardWhileClosed reports whether the log counts the endpoint of a path as closed, and the peer has not just been heard there.

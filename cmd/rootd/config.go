@@ -165,7 +165,7 @@ type LimitsConfig struct {
 type RelayConfig struct {
 	SourceRate           config.Bytes  `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one device. 0: no limit."`
 	DestinationRate      config.Bytes  `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one device. 0: no limit."`
-	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Shortest time between two RENDEZVOUS for the same devices. 0s: never send one."`
+	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Time between two RENDEZVOUS for the same devices, unless their paths change or ports are predicted. 0s: never send one."`
 	IntroductionRate     float64       `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
 	IntroductionBurst    int           `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
 	PredictionPorts      string        `key:"prediction_ports" default:"9950-9981" help:"UDP ports that measure NATs, so that more devices get a direct path; \"off\" for none. Closed or taken ports do no harm."`
