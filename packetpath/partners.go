@@ -160,6 +160,15 @@ func (w *worker) reintroduce(s *session, where netip.AddrPort, partner vl1.Addre
 	return true
 }
 
+func (s *session) hasPartners() bool {
+	if p := s.partners.Load(); p != nil {
+		for range p.all {
+			return true
+		}
+	}
+	return false
+}
+
 // retestPartners has the partners of a client reset. Another root has partners, too, but its many HELLOs do not mean that it restarts.
 func (w *worker) retestPartners(s *session) {
 	p := s.partners.Load()

@@ -36,6 +36,9 @@ type pathReset struct {
 	beganMs, sentMs int64
 	restsUntilMs    int64 // of an idle one
 
+	hellosMs *int64 // when the peer last got the HELLOs of a reset; the entries of its two families share it
+	wasEarly bool   // the last HELLOs of this entry followed others within probeGap
+
 	// Reasons for another reset, which came up after the last one began.
 	wantsReset, wantsRetest bool
 }
@@ -50,6 +53,11 @@ const (
 )
 
 func (r *pathReset) wanted() bool { return r.wantsReset || r.wantsRetest }
+
+// mayHaveLostPaths reports whether the peer may have stopped using direct paths that work. Its partners drop the ECHOs of a reset that
+// closely follows another one. An introduction does not always help then: while a path to a partner is alive, though unused, a client learns
+// no other port of that partner on the same socket. Only another reset tests that path again.
+func (r *pathReset) mayHaveLostPaths() bool { return r.wasEarly && r.s.hasPartners() }
 
 // rests reports whether a tick can pass the reset over. After a power failure thousands wait, and each look at a session misses the cache.
 func (r *pathReset) rests(now int64) bool { return r.step == resetIdle && now < r.restsUntilMs }
@@ -74,8 +82,14 @@ func (w *worker) resetOf(b *roamBook, s *session, at *path) *pathReset {
 		w.inc(RoamsDropped)
 		return nil
 	}
-	b.resets[key] = &pathReset{s: s, v6: key.v6}
-	return b.resets[key]
+	r := &pathReset{s: s, v6: key.v6}
+	if other := b.resets[peerFamily{key.peer, !key.v6}]; other != nil && other.s == s {
+		r.hellosMs = other.hellosMs
+	} else {
+		r.hellosMs = new(int64)
+	}
+	b.resets[key] = r
+	return r
 }
 
 // resetNow resets a peer that has roamed. Its address of the other family has probably changed, too.
@@ -188,6 +202,10 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 		if r.on != nil {
 			r.s.marks.set(markOwedReset, false)
 		}
+		if r.mayHaveLostPaths() && r.triesLeft > 0 && !w.isUnheardWhileClosed(at) {
+			w.sendReset(r, at)
+			return
+		}
 	case r.triesLeft > 0 && !w.isUnheardWhileClosed(at):
 		w.sendReset(r, at)
 		return
@@ -220,6 +238,7 @@ func (w *worker) beginReset(r *pathReset, at *path) {
 // the family of the reported address, so a third HELLO between the two resets the other family.
 func (w *worker) sendReset(r *pathReset, at *path) {
 	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
+	r.wasEarly, *r.hellosMs = w.now-*r.hellosMs < probeGap, w.now
 	v6 := r.v6 && !at.tcp // through TCP, clients send only to IPv4 endpoints
 	if own, ok := w.root.ownEndpoint(at, v6); ok {
 		w.challengeWithReport(r.s, at, netip.AddrPortFrom(own.Addr(), 0))

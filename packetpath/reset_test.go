@@ -106,6 +106,36 @@ func TestPartnersThatRelayAfterAResetAreIntroducedAgain(t *testing.T) {
 	}
 }
 
+// A client drops the ECHOs of a reset that closely follows another one, so the last reset of its partner must stand alone.
+func TestAnEarlyResetIsRepeated(t *testing.T) {
+	const reset = 3 // HELLOs that reset both families
+	for _, tc := range []struct {
+		name       string
+		gap        time.Duration
+		hasPartner bool
+		want       int // HELLOs
+	}{
+		{name: "it is early", gap: 100 * time.Millisecond, hasPartner: true, want: 2 * reset},
+		{name: "it is not early", gap: 500 * time.Millisecond, hasPartner: true, want: reset},
+		{name: "the client has no partner", gap: 100 * time.Millisecond, want: reset},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				c, _ := l.partners()
+				if !tc.hasPartner {
+					c = l.clientAt(0, 3, "192.0.2.9:40000").attach()
+				}
+				c = c.roam("198.51.100.7:40000")
+				time.Sleep(tc.gap)
+				c = c.roam("198.51.100.8:40000")
+				if hellos, _ := c.reports(); len(hellos) != tc.want {
+					t.Errorf("the HELLOs at the second address report %v, want %d of them", hellos, tc.want)
+				}
+			})
+		})
+	}
+}
+
 // The log can have a client at one member while the client relays through another, as after a handoff that it followed only in part.
 func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
