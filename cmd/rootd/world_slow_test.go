@@ -152,7 +152,10 @@ func TestElectionThatNeedsTheSlowVoter(t *testing.T) {
 				if took > 90*time.Second {
 					t.Errorf("a new leader committed after %v", took)
 				}
-				time.Sleep(time.Minute)
+				// The timeouts shrink after the election. For that the slow voter may hand over to the other one, but not the reverse.
+				if w.leader().host == slow {
+					time.Sleep(time.Minute)
+				}
 				w.keepsItsLeader(3 * time.Minute)
 				dead.start()
 				w.until("the timeouts are short again", 2*time.Minute, func() bool { return w.heartbeatsAtMost(usual, slow) })

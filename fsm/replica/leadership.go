@@ -89,6 +89,14 @@ func (r *Replica) successors(to string, prefer []string) ([]raft.Server, error) 
 	return servers, nil
 }
 
+// hasFastSuccessor reports whether another voter that is not slow has answered this leader within the given time.
+func (r *Replica) hasFastSuccessor(within time.Duration) bool {
+	slow := r.slowVoters()
+	return slices.ContainsFunc(r.voters(), func(s raft.Server) bool {
+		return s.ID != raft.ServerID(r.opts.ID) && !slow[s.ID] && time.Since(r.transport.lastAnswer(s.ID)) < within
+	})
+}
+
 // transfer tries one successor and waits for the new leader. If another transfer is running, it waits for its end first, and returns
 // errOvertaken if that one succeeded.
 func (r *Replica) transfer(ctx context.Context, s raft.Server) error {

@@ -147,6 +147,9 @@ func (r *Replica) retime(ctx context.Context, node *raft.Raft, running Timing, c
 		return false
 	case time.Now().Before(c.due), leads && time.Now().Before(c.handOver):
 		return false
+	case leads && want.Lease < running.Lease && !r.hasFastSuccessor(running.Heartbeat):
+		// A transfer over a slow link refuses entries for seconds and can fail. That costs more than timeouts that are too long.
+		return false
 	case leads:
 		c.handOver = time.Now().Add(retimeDelay)
 		go func() { _, _ = r.TransferLeadership(ctx, "") }() // after an error, retime tries again
