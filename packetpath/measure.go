@@ -27,6 +27,7 @@ import (
 // its part. measure_probe.go has that of the rival, and measure_log.go writes the results to the log for other members.
 const (
 	// probeGap is the time between two probes by one member, in ms. Clients answer one ECHO in 166 ms on each path, and drop others.
+	// For the same reason, a reset that follows another one within this time is repeated.
 	probeGap = 300
 	// serialProbeGap is the time between any two probes of a client before 1.6, which answers one ECHO a second from all members together.
 	serialProbeGap = 1_500

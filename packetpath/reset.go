@@ -55,8 +55,8 @@ const (
 func (r *pathReset) wanted() bool { return r.wantsReset || r.wantsRetest }
 
 // mayHaveLostPaths reports whether the peer may have stopped using direct paths that work. Its partners drop the ECHOs of a reset that
-// closely follows another one. An introduction does not always help then: while a path to a partner is alive, though unused, a client learns
-// no other port of that partner on the same socket. Only another reset tests that path again.
+// closely follows another one. An introduction does not always help then: while a path to a partner is alive, though unused, a client
+// learns no other port of that partner on the same socket. Only another reset tests that path again.
 func (r *pathReset) mayHaveLostPaths() bool { return r.wasEarly && r.s.hasPartners() }
 
 // rests reports whether a tick can pass the reset over. After a power failure thousands wait, and each look at a session misses the cache.
@@ -198,17 +198,15 @@ func (w *worker) repeatReset(r *pathReset, at *path) {
 	case r.step == resetAsking:
 		at.missed.Store(max(at.missed.Load(), doubtAfter))
 		w.abortStalled(at)
-	case at.echoID.Load() == 0 && at.earlierID.Load() == 0: // the last two HELLOs were answered
-		if r.on != nil {
+	default:
+		isAnswered := at.echoID.Load() == 0 && at.earlierID.Load() == 0 // both of the last two HELLOs
+		if isAnswered && r.on != nil {
 			r.s.marks.set(markOwedReset, false)
 		}
-		if r.mayHaveLostPaths() && r.triesLeft > 0 && !w.isUnheardWhileClosed(at) {
+		if (!isAnswered || r.mayHaveLostPaths()) && r.triesLeft > 0 && !w.isUnheardWhileClosed(at) {
 			w.sendReset(r, at)
 			return
 		}
-	case r.triesLeft > 0 && !w.isUnheardWhileClosed(at):
-		w.sendReset(r, at)
-		return
 	}
 	r.step = resetIdle
 	// If HELLOs were sent, the last ones were a second ago, so all clients answer an ECHO again. If none were, this costs at most one

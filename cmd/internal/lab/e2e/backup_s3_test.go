@@ -257,8 +257,9 @@ func TestBackupsToS3(t *testing.T) {
 		t.Fatalf("the store has %+v; %d parts were uploaded", list, store.parts.Load())
 	}
 	t.Logf("an archive of %d bytes; %d parts; the last took %v s", list[0].Bytes, store.parts.Load(), gauge(t, m, "rootd_backup_duration_seconds"))
-	if output := b.ctl(t, m, "planet", "key", "status", "-o", "json"); !strings.Contains(output, `"safe": true`) || !strings.Contains(output, backupPrefix) {
-		t.Errorf("rootctl planet key status:\n%s", output)
+	keyStatus := b.ctl(t, m, "planet", "key", "status", "-o", "json")
+	if !strings.Contains(keyStatus, `"safe": true`) || !strings.Contains(keyStatus, backupPrefix) {
+		t.Errorf("rootctl planet key status:\n%s", keyStatus)
 	}
 	for state := range storeFailures {
 		good := b.stored(t, store, backupPrefix)
