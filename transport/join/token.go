@@ -93,7 +93,10 @@ func NewToken(ca pki.Fingerprint, expires time.Time, addresses ...string) (*Toke
 // refused with [ErrToken].
 func ParseToken(s string) (*Token, error) {
 	refuse := func(why string) (*Token, error) { return nil, fmt.Errorf("%w: %s", ErrToken, why) }
-	s, err := input.Word([]byte(s[:min(len(s), 4*maxTokenText)])) // four times: UTF-16 with line breaks
+	if len(s) > 4*maxTokenText { // four times: UTF-16 with line breaks
+		return refuse("it is too long")
+	}
+	s, err := input.Word([]byte(s))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrToken, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/pki"
 )
@@ -57,6 +58,7 @@ func TestTokenRefused(t *testing.T) {
 		"in another coding": good + "\xe9",
 		"standard alphabet": strings.Replace(good, good[20:21], "+", 1),
 		"too long":          good + strings.Repeat("A", 5000),
+		"more after blanks": good + strings.Repeat(" ", 20_000) + "A",
 	} {
 		if _, err := join.ParseToken(text); !errors.Is(err, join.ErrToken) {
 			t.Errorf("%s: %v", name, err)
@@ -140,6 +142,7 @@ func TestSecretsAreHidden(t *testing.T) {
 
 func FuzzParseToken(f *testing.F) {
 	f.Add(must(join.NewToken(pki.Fingerprint{1}, time.Now(), "192.0.2.1:9995", "a:1")).Text())
+	f.Add(" \"" + golden + "\"\r\n")
 	f.Add(join.TokenPrefix)
 	f.Add("rootd-join-9.AAAA")
 	f.Fuzz(func(t *testing.T, s string) {
@@ -150,7 +153,8 @@ func FuzzParseToken(f *testing.F) {
 			}
 			return
 		}
-		if tok.Text() != s {
+		// Quotes, blanks and line breaks aside, a token has only one text.
+		if word := must(input.Word([]byte(s))); tok.Text() != word {
 			t.Errorf("%q is read, but written %q", s, tok.Text())
 		}
 	})
