@@ -104,12 +104,15 @@ func FuzzServer(f *testing.F) {
 	f.Add(frame(1, hello(func(map[string]any) {})))
 	f.Add(frame(1, []byte(`{"token":"0000000000000000","secret":"AAAAAAAAAAAAAAAAAAAAAA==","csr":"","endpoints":["1.2.3.4:5"],"probe":"x"}`)))
 	f.Add([]byte{1, 0, 0, 0, 0})
+	f.Add([]byte{1, 0, 0, 0, 0, 'm', 'o', 'r', 'e'})
 	f.Add([]byte{})
 	c := newCluster(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		us, them := net.Pipe()
 		go func() { _, _ = us.Write(b); _ = us.Close() }()
+		go func() { _, _ = io.Copy(io.Discard, us) }() // a pipe has no buffer: an early refusal would wait for its deadline
 		_ = c.server.Serve(t.Context(), them)
+		_ = them.Close()
 		if c.count() != 1 {
 			t.Error("a stranger became a member")
 		}
