@@ -7,13 +7,32 @@ cd "$(dirname "$0")/.."
 GO=${GO:-go}
 fuzztime=$1
 shift
+# Go minimizes each input that reaches new code, by default for up to a minute. A short run would end before it tries the next input.
+minimize=10x
+
+output=$(mktemp)
+trap 'rm -f "$output"' EXIT
+
+# run_target DIRECTORY TARGET
+run_target() {
+  "$GO" test -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
+}
+
+# Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays
+# a failing input that was found in the last moment.
+fuzz_target() {
+  run_target "$@" && return
+  grep -qx '    context deadline exceeded' "$output" || return
+  echo "Go has reported the end of the time as a failure; running $2 again"
+  run_target "$@"
+}
 
 failed=0 targets=0
 for dir in $("$GO" list -f '{{.Dir}}' "${@:-./...}"); do
   while read -r target; do
     targets=$((targets + 1))
     echo "--- ${dir#"$PWD"/} $target"
-    "$GO" test -run '^$' -fuzz "^$target\$" -fuzztime "$fuzztime" "$dir" </dev/null || failed=$((failed + 1))
+    fuzz_target "$dir" "$target" || failed=$((failed + 1))
   done < <(sed -nE 's/^func (Fuzz[A-Za-z0-9_]*)\(.*/\1/p' /dev/null "$dir"/*_test.go 2>/dev/null)
 done
 echo "fuzz targets: $targets, failing: $failed"
