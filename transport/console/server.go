@@ -119,7 +119,7 @@ type page struct {
 	do        map[string]action // by the form's value "do"
 	maxUpload int64             // size limit, in bytes, of a form with a file; 0: the page takes none
 	narrows   bool              // it shows and changes only the networks of the session, so sessions for some networks may open it
-	parsed    *template.Template
+	parsed    func() *template.Template
 }
 
 func pages() []*page {
@@ -285,7 +285,7 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 	}
 	for _, p := range pages() {
 		if p.template != "" {
-			p.parsed = template.Must(template.Must(layout.Clone()).ParseFS(files, "pages/"+p.template))
+			p.parsed = lazyTemplate(p.template)
 		}
 		s.mux.HandleFunc("GET "+p.path, s.guarded(p, func(w http.ResponseWriter, r *http.Request) { s.show(w, r, p) }))
 		if p.do != nil {
@@ -495,8 +495,14 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 var layout = template.Must(template.New("").Funcs(functions).
 	ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html"))
 
-var failed = &page{title: "Not shown", parsed: template.Must(template.Must(layout.Clone()).
-	Parse(`{{define "content"}}<p><a href="/">Back to the devices</a></p>{{end}}{{define "live"}}{{end}}`))}
+// lazyTemplate parses a file in pages/ when it is first needed. Each page has its own copy of the layout, and most members never show one.
+func lazyTemplate(name string) func() *template.Template {
+	return sync.OnceValue(func() *template.Template {
+		return template.Must(template.Must(layout.Clone()).ParseFS(files, "pages/"+name))
+	})
+}
+
+var failed = &page{title: "Not shown", parsed: lazyTemplate("failed.html")}
 
 func errorOf(err error) *admin.Error {
 	e := &admin.Error{Status: http.StatusInternalServerError, Why: err.Error()}
@@ -534,7 +540,7 @@ func (s *Server) render(w http.ResponseWriter, status int, q *request, p *page, 
 		v.Title = t.Title()
 	}
 	var b bytes.Buffer
-	if err := p.parsed.ExecuteTemplate(&b, "layout.html", v); err != nil {
+	if err := p.parsed().ExecuteTemplate(&b, "layout.html", v); err != nil {
 		s.log.Error("page not shown", "request", p.path, "error", err)
 		http.Error(w, "This page cannot be shown: see the log of rootd.", http.StatusInternalServerError)
 		return
@@ -556,7 +562,7 @@ func (s *Server) stream(w http.ResponseWriter, q *request, p *page) {
 		q.sync()
 		data, err := p.show(q)
 		if err == nil {
-			err = p.parsed.ExecuteTemplate(&b, "update", s.view(q, p, data))
+			err = p.parsed().ExecuteTemplate(&b, "update", s.view(q, p, data))
 		}
 		if err != nil {
 			if first {
