@@ -49,7 +49,7 @@ func Create(path string) (*File, error) {
 		_ = f.f.Close()
 		return nil, fmt.Errorf("create backup %s: %w", path, err)
 	}
-	f.w = bufio.NewWriterSize(f.f, 1<<20)
+	f.w = bufio.NewWriterSize(f.f, 64<<10) // most files are small: a backup writes one for each batch of changes
 	return f, nil
 }
 
