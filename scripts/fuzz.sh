@@ -10,12 +10,15 @@ shift
 # Go minimizes each input that reaches new code, by default for up to a minute. A short run would end before it tries the next input.
 minimize=10x
 
-output=$(mktemp)
-trap 'rm -f "$output"' EXIT
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+output=$scratch/output
 
 # run_target DIRECTORY TARGET
+# The test program is kept, so that Go links it once for all targets of a package. make lint runs vet.
 run_target() {
-  "$GO" test -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
+  "$GO" test -vet=off -ldflags '-s -w' -o "$scratch/fuzz.test" \
+    -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
 }
 
 # Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays
