@@ -31,30 +31,43 @@ const (
 
 // decideAlerts begins and ends alerts in the next records, and returns the notices about that. began is that of the ledger.
 func decideAlerts(all []decision, began int64, h horizon) (notices []Notice) {
-	var due, back []*decision
-	firstDue, nextDue, firstBack := int64(math.MaxInt64), int64(math.MaxInt64), int64(math.MaxInt64)
-	stillOffline := false
+	var due, back, stillOffline []*decision
+	firstDue, nextDue := int64(math.MaxInt64), int64(math.MaxInt64)
 	for i := range all {
 		switch c := &all[i]; {
 		case c.Watch == 0:
 			c.next.Alert = false
 		case c.next.Alert && c.isOnline(h.now):
-			back, firstBack = append(back, c), min(firstBack, c.next.At)
+			back = append(back, c)
 		case c.next.Alert:
-			stillOffline = true
+			stillOffline = append(stillOffline, c)
 		case c.next.Online || c.alertAt(began, h) > h.now:
 			nextDue = min(nextDue, c.alertAt(began, h))
 		default:
 			due, firstDue = append(due, c), min(firstDue, c.alertAt(began, h))
 		}
 	}
-	if len(back) > 0 && (!stillOffline || h.now-firstBack >= gatherFor) {
+	if len(back) > 0 && !allClearWaits(back, stillOffline, h.now) {
 		notices = append(notices, announce(back, true))
 	}
 	if len(due) > 0 && (nextDue-firstDue > gatherFor || h.now-firstDue >= gatherFor) {
 		notices = append(notices, announce(due, false))
 	}
 	return notices
+}
+
+// allClearWaits reports whether the all-clear of the devices that are back waits for one that is still offline.
+func allClearWaits(back, stillOffline []*decision, now int64) bool {
+	firstBack, lastBack := int64(math.MaxInt64), int64(0)
+	for _, c := range back {
+		firstBack, lastBack = min(firstBack, c.next.At), max(lastBack, c.next.At)
+	}
+	if now-firstBack < gatherFor {
+		return len(stillOffline) > 0
+	}
+	// A record that says online belongs to a device that came back before a disturbance, and has not been seen since. Without this wait,
+	// each such device would get an all-clear of its own. It does not delay a device that came back much later.
+	return slices.ContainsFunc(stillOffline, func(c *decision) bool { return c.next.Online && lastBack-c.next.At < gatherFor })
 }
 
 // alertAt returns when a watched device is reported if it stays silent. After a disturbance, it first gets the time to find a member.

@@ -160,6 +160,14 @@ func TestAlerts(t *testing.T) {
 		return func(_ int, at int64) bool { return at < from*minute || at >= to*minute }
 	}
 	always := offBetween(0, 0)
+	// Device 0 stays away, so the all-clear of the others waits.
+	othersReturn := func(device int, at int64) bool { return at < 10*minute || device > 0 && at >= 30*minute }
+	offDuringThatWait := func(c *cluster, minutes int) {
+		if minutes == 31 {
+			c.now += 4 * minute
+			c.restart()
+		}
+	}
 	for name, c := range map[string]struct {
 		devices int
 		isOn    func(int, int64) bool
@@ -172,6 +180,21 @@ func TestAlerts(t *testing.T) {
 		"one stays away": {
 			2, func(device int, at int64) bool { return at < 10*minute || device == 0 && at >= 30*minute }, nil, "2 offline at 14, 1 back at 31",
 		},
+		"the cluster is off while an all-clear waits": {4, othersReturn, offDuringThatWait, "4 offline at 14, 3 back at 35"},
+		"one goes again while the cluster is off": {4, func(device int, at int64) bool {
+			return othersReturn(device, at) && (device != 1 || at < 32*minute)
+		}, offDuringThatWait, "4 offline at 14, 2 back at 37"},
+		"one goes again with its member, and another returns later": {2, func(device int, at int64) bool {
+			if device == 0 {
+				return offBetween(10, 40)(device, at)
+			}
+			return othersReturn(device, at) && at < 31*minute
+		}, func(c *cluster, minutes int) {
+			c.missing = minutes >= 31
+			if minutes == 31 {
+				c.restart()
+			}
+		}, "2 offline at 14, 1 back at 41"},
 		"restarts while it is online": {3, always, func(c *cluster, minutes int) {
 			if minutes%7 == 0 {
 				c.restart()
