@@ -1,6 +1,8 @@
 package fsm_test
 
 import (
+	"slices"
+
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
@@ -13,7 +15,20 @@ func prio(h *table.Handoff, v6 bool) *uint8 {
 	return &h.Prio4
 }
 
-// handoff applies one step, straight from docs/log-format.md. The model's clients are all new enough to delete paths.
+// isOldClient reports whether the client is known to be older than 1.2.6.
+func isOldClient(r *table.Record) bool {
+	return r.Protocol != 0 && slices.Compare([]int{int(r.Major), int(r.Minor), int(r.Revision)}, []int{1, 2, 6}) < 0
+}
+
+// pushesToTakeBack returns how many pushes take back a peer whose path has the given priority.
+func pushesToTakeBack(r *table.Record, priority int) int {
+	if isOldClient(r) {
+		return 1
+	}
+	return min((max(1, priority)+3)/2, 7)
+}
+
+// handoff applies one step, straight from docs/internals/log-format.md. The model's cluster stays below feature level 6.
 func (m *model) handoff(c fsm.Handoff, now uint32) {
 	r, ok := m.peers[c.Address]
 	if !ok {
@@ -27,15 +42,15 @@ func (m *model) handoff(c fsm.Handoff, now uint32) {
 	here := member == c.From && epoch == c.Epoch && m.members[c.From].epoch == c.Epoch
 	since := max(0, int64(now)-int64(h.At))
 	under := h.Target != 0 && since < 30
-	newRow := h.At == 0 || since >= 35
-	back := min((int(*prio(h, c.V6))+3)/2, 7)
-	if *prio(h, c.V6) == 0 {
-		back = 2
+	room, rowEndsAfter := 8, int64(35)
+	if isOldClient(&r) {
+		room, rowEndsAfter = 5, 65
 	}
-	room := 8 - int(h.Pushes)
-	if newRow {
-		room = 8
+	newRow := h.At == 0 || since >= rowEndsAfter
+	if !newRow {
+		room -= int(h.Pushes)
 	}
+	back := pushesToTakeBack(&r, int(*prio(h, c.V6)))
 	faded := h.Moves - uint8(min(since/1200, int64(h.Moves)))
 	switch c.Step {
 	case fsm.HandoffBegin:
@@ -50,7 +65,7 @@ func (m *model) handoff(c fsm.Handoff, now uint32) {
 		switch {
 		case !here, under, to.status != fsm.StatusUp, to.drain != 0, m.silence(to) >= 10_000, !to.listed, m.planet == 0, r.Planet < m.planet,
 			h.Fails > 0 && since < min(hold, 21_600),
-			*prio(h, c.V6) > 13 && m.members[c.From].drain == 0 && m.attachedIn(r, !c.V6),
+			!isOldClient(&r) && *prio(h, c.V6) > 13 && m.members[c.From].drain == 0 && m.attachedIn(r, !c.V6),
 			!newRow && (h.V6 == c.V6 || h.Fails > 0 || room < 1+back):
 			return
 		}
@@ -65,13 +80,12 @@ func (m *model) handoff(c fsm.Handoff, now uint32) {
 		if newRow {
 			h.Pushes = 0
 		}
-		h.Pushes, h.At, h.Moves = h.Pushes+3, now, faded
-		*prio(h, c.V6) = 7
-		m.forget(h, c.V6)
+		h.Pushes, h.At, h.Moves = uint8(min(int(h.Pushes)+6, 255)), now, faded
+		m.redirected(&r, c.V6, 9)
 	case fsm.HandoffLevel:
 		mine, other := max(1, *prio(h, c.V6)), max(1, *prio(h, !c.V6))
 		n := min((int(other)-int(mine)+1)/2, 7)
-		if !here || under || other <= mine || n > room {
+		if !here || under || isOldClient(&r) || other <= mine || n > room {
 			return
 		}
 		if newRow {
@@ -85,16 +99,15 @@ func (m *model) handoff(c fsm.Handoff, now uint32) {
 		if m.members[c.From].epoch != c.Epoch || !late && (h.Target != c.Target || h.From != c.From || h.V6 != c.V6) {
 			return
 		}
-		if p := int(*prio(h, c.V6)); late {
-			back = min((max(1, p-2)+3)/2, 7)
+		if late {
+			back = pushesToTakeBack(&r, int(*prio(h, c.V6))-2)
 		}
 		h.Target = 0
 		if c.Step == fsm.HandoffCancelled {
 			h.Pushes -= min(1, h.Pushes)
 			break
 		}
-		*prio(h, c.V6) = uint8(2*back + 1)
-		m.forget(h, c.V6)
+		m.redirected(&r, c.V6, uint8(2*back+1))
 		h.Pushes, h.At, h.Moves, h.Fails, h.Failed = h.Pushes+uint8(back), now+uint32(back), faded, h.Fails+1, c.Target
 	}
 	m.peers[c.Address] = r
@@ -109,8 +122,13 @@ func (m *model) attachedIn(r table.Record, v6 bool) bool {
 	return ok && m.members[member].status != 0 && m.members[member].epoch == epoch
 }
 
-// forget resets the priority of the other family if it is lower.
-func (m *model) forget(h *table.Handoff, v6 bool) {
+// redirected sets the priority of a path, and resets that of the other family if it is lower.
+func (m *model) redirected(r *table.Record, v6 bool, priority uint8) {
+	if isOldClient(r) {
+		return
+	}
+	h := &r.Handoff
+	*prio(h, v6) = priority
 	if *prio(h, !v6) < *prio(h, v6) {
 		*prio(h, !v6) = 0
 	}
@@ -121,8 +139,7 @@ func (m *model) attached(r *table.Record, before table.MemberID, epoch uint16, c
 	h := &r.Handoff
 	arrived := h.Target == c.Member && h.V6 == v6
 	if arrived && (c.Member != before || c.Epoch != epoch) {
-		*prio(h, v6) = max(1, *prio(h, v6)) + 2
-		m.forget(h, v6)
+		m.redirected(r, v6, max(1, *prio(h, v6))+2)
 		h.Moves = h.MovesAt(now) + 1
 		h.Target, h.Fails, h.Failed = 0, 0, 0
 	} else if h.V6 == v6 && (c.Member != before || c.Epoch != epoch) {

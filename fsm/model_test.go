@@ -37,6 +37,14 @@ type model struct {
 	steps     int
 }
 
+func newModel() *model {
+	return &model{
+		peers: map[vl1.Address]table.Record{}, maxPeers: 50_000_000, members: map[table.MemberID]modelMember{},
+		removed: map[table.MemberID]fsm.KeyHash{}, operators: map[fsm.KeyHash]fsm.Operator{}, tokens: map[fsm.TokenID]modelToken{},
+		rtts: map[rttKey]geo.RTT{},
+	}
+}
+
 func (m *model) apply(c fsm.Command, ms int64) {
 	m.time = max(m.time, ms)
 	seen := uint32(m.time/1000 - table.Epoch.Unix())
@@ -141,7 +149,7 @@ func (m *model) change(c fsm.Change, seen uint32) {
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		cmds := append([]fsm.Command{bootstrap()}, rapid.SliceOfN(commands(), 1, 60).Draw(rt, "log")...)
-		mod := &model{peers: map[vl1.Address]table.Record{}, maxPeers: 50_000_000, members: map[table.MemberID]modelMember{}, removed: map[table.MemberID]fsm.KeyHash{}, operators: map[fsm.KeyHash]fsm.Operator{}, tokens: map[fsm.TokenID]modelToken{}, rtts: map[rttKey]geo.RTT{}}
+		mod := newModel()
 		var logs []*raft.Log
 		now := began
 		for i, c := range cmds {
