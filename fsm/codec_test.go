@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -208,31 +209,52 @@ func TestEncodeRefusesWhatDecodeWould(t *testing.T) {
 	}
 }
 
-func FuzzDecode(f *testing.F) {
+// exampleBodies returns the entries of [examples] without their checksums.
+func exampleBodies(t testing.TB) (bodies [][]byte) {
+	t.Helper()
 	for _, c := range examples() {
 		b, err := fsm.Encode(c)
 		if err != nil {
-			f.Fatal(err)
+			t.Fatal(err)
 		}
-		f.Add(b[:len(b)-4])
+		bodies = append(bodies, b[:len(b)-4])
 	}
-	f.Fuzz(func(t *testing.T, body []byte) {
-		b := seal(body) // otherwise nearly all inputs would fail at the checksum
-		e, err := fsm.Decode(b)
-		if err != nil {
-			if !errors.Is(err, fsm.ErrDamaged) && !errors.Is(err, fsm.ErrTooNew) && !errors.Is(err, fsm.ErrMalformed) {
-				t.Fatalf("error without a class: %v", err)
-			}
-			return
+	return bodies
+}
+
+// checkOneEncoding fails the test if body decodes to an entry that has another encoding.
+func checkOneEncoding(t *testing.T, body []byte) {
+	b := seal(body) // otherwise nearly all inputs would fail at the checksum
+	e, err := fsm.Decode(b)
+	if err != nil {
+		if !errors.Is(err, fsm.ErrDamaged) && !errors.Is(err, fsm.ErrTooNew) && !errors.Is(err, fsm.ErrMalformed) {
+			t.Fatalf("error without a class: %v", err)
 		}
-		again, err := fsm.Encode(e.Command)
-		if err != nil {
-			t.Fatalf("decoded, but not encodable: %v", err)
+		return
+	}
+	again, err := fsm.Encode(e.Command)
+	if err != nil {
+		t.Fatalf("%x is decoded, but not encodable: %v", b, err)
+	}
+	fsm.Stamp(again, e.Time)
+	if !bytes.Equal(again, b) {
+		t.Fatalf("two encodings of one command:\n%x\n%x", b, again)
+	}
+}
+
+func TestEntriesHaveOneEncoding(t *testing.T) {
+	for _, body := range exampleBodies(t) {
+		for changed := range testenv.OneByteChanges(body) {
+			checkOneEncoding(t, changed)
 		}
-		if fsm.Stamp(again, e.Time); !bytes.Equal(again, b) {
-			t.Fatalf("two encodings of one command:\n%x\n%x", b, again)
-		}
-	})
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	for _, body := range exampleBodies(f) {
+		f.Add(body)
+	}
+	f.Fuzz(checkOneEncoding)
 }
 
 // report returns the bytes of a member's empty report.

@@ -81,7 +81,7 @@ func (c *Change) code(w *wire) {
 		c.Set = networkSettable
 	}
 	if c.Set&^networkSettable == 0 {
-		c.Set = fields(w, changeFields, c, c.Set, true)
+		c.Set = fieldsOfChange(w, changeFields, c, c.Set, networkOverlapping)
 	}
 	if c.Op > NetworkDelete || c.Set&^networkSettable != 0 || c.Op == NetworkDelete && c.Set != 0 {
 		w.fail("impossible change of a network")
@@ -190,7 +190,7 @@ func (cs *DeviceChanges) code(w *wire) {
 			c.Set = deviceSettable
 		}
 		if c.Set&^deviceSettable == 0 {
-			w.sized(func() { c.Set = fields(w, deviceChangeFields, c, c.Set, true) })
+			w.sized(func() { c.Set = fieldsOfChange(w, deviceChangeFields, c, c.Set, deviceOverlapping) })
 		}
 		if c.Set&^deviceSettable != 0 || c.Forget && c.Set&^DeviceRevoke != 0 {
 			w.fail("impossible change of a device")

@@ -1,6 +1,7 @@
 package network
 
 import (
+	"bytes"
 	"fmt"
 	"math/bits"
 	"net/netip"
@@ -316,6 +317,13 @@ var (
 	deviceSettable  = settable(deviceChangeFields)
 )
 
+// The fields and instructions that share a setting with another one. A change can have both, but only with the same value.
+const (
+	networkOverlapping = NetworkAssign | NetworkAssignParts | NetworkTrace | NetworkTraceTarget | NetworkTraceLevel |
+		NetworkExtra | NetworkExtraPatch
+	deviceOverlapping = DeviceExtra | DeviceExtraPatch
+)
+
 // changeTable returns the fields of a change C: those of the record in it, then the instructions.
 func changeTable[C, R any](record []field[R], in func(*C) *R, instructions []field[C]) []field[C] {
 	table := make([]field[C], firstInstruction)
@@ -375,6 +383,23 @@ func fields[T any](w *wire, table []field[T], v *T, set Fields, all bool) (found
 	return found
 }
 
+// fieldsOfChange is [fields] for a change. Decoding also rejects overlapping fields that have different values for one setting.
+func fieldsOfChange[C any](w *wire, table []field[C], c *C, set, overlapping Fields) Fields {
+	input := w.b
+	found := fields(w, table, c, set, true)
+	mayOverlap := bits.OnesCount64(uint64(found&overlapping)) > 1
+	if w.put || w.bad != "" || !mayOverlap {
+		return found
+	}
+	// The later field has overwritten the value of the earlier one, so a contradiction shows in the new encoding.
+	again := &wire{put: true}
+	fields(again, table, c, found, true)
+	if !bytes.Equal(again.b, input) {
+		w.fail("two fields have different values for one setting")
+	}
+	return found
+}
+
 func copyFields[T any](table []field[T], to, from *T, set Fields) {
 	out, in := &wire{put: true}, new(wire)
 	for i := range set.numbers {
@@ -430,11 +455,18 @@ func (w *wire) trace(n *Network) {
 	}
 }
 
+// prefix encodes or decodes an address and a prefix length. An invalid prefix has the length 255. It is decoded, and refused when its
+// command is applied, because members of all versions must refuse an entry at the same step.
 func (w *wire) prefix(p *netip.Prefix) {
 	first, bits := p.Addr(), byte(p.Bits())
 	w.ip(&first)
-	if octet(w, &bits); !w.put {
-		*p = netip.PrefixFrom(first, int(bits))
+	octet(w, &bits)
+	if w.put {
+		return
+	}
+	*p = netip.PrefixFrom(first, int(bits))
+	if byte(p.Bits()) != bits {
+		w.fail("the prefix length does not fit the address")
 	}
 }
 

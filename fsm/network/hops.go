@@ -192,6 +192,9 @@ func (w *wire) hop(h *Hop) {
 	w.flag(&hasTarget)
 	if hasTarget {
 		w.prefix(&h.Target)
+		if !h.Target.IsValid() {
+			w.fail("the target of a next hop is not a prefix")
+		}
 	}
 	w.ip(&h.Address)
 	uvarint(w, &h.Added)

@@ -1,8 +1,11 @@
 package network
 
 import (
+	"bytes"
+	"net/netip"
 	"testing"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -31,6 +34,24 @@ func TestControllersInSnapshots(t *testing.T) {
 		r.rest(new(Set))
 		if err := r.end(); (err == nil) != row.ok {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// Next hops appear only in snapshots, so the tests of commands do not cover them.
+func TestHopHasOneEncoding(t *testing.T) {
+	encode := func(h *Hop) []byte {
+		w := wire{put: true}
+		w.hop(h)
+		return w.b
+	}
+	sample := Hop{Target: netip.MustParsePrefix("192.168.7.0/24"), Address: netip.MustParseAddr("10.1.0.254"), Added: 1}
+	for changed := range testenv.OneByteChanges(encode(&sample)) {
+		var decoded Hop
+		r := wire{b: changed}
+		r.hop(&decoded)
+		if r.end() == nil && !bytes.Equal(encode(&decoded), changed) {
+			t.Fatalf("read %x, wrote %x", changed, encode(&decoded))
 		}
 	}
 }

@@ -1,4 +1,4 @@
-// Package testenv finds the programs that tests need.
+// Package testenv has what the tests of several packages share: it finds programs, waits for states, and varies inputs.
 package testenv
 
 import (
