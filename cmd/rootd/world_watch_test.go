@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -101,6 +104,48 @@ func (r *alertReceiver) take() (events []string) {
 	defer r.mu.Unlock()
 	events, r.events = r.events, nil
 	return events
+}
+
+// TestAlertEndsWhileTheAllClearWaits brings back one of two devices. The event about its return waits for the other device.
+func TestAlertEndsWhileTheAllClearWaits(t *testing.T) {
+	inWorld(t, 1, 1, nil, func(w *world) {
+		ctx, cancel := context.WithCancel(w.Context())
+		w.closers = append(w.closers, cancel)
+		l, h, alerts := w.lan(ctx), w.hosts[0], new(alertReceiver)
+		returns, staysAway := l.joinWatched(h, network.MinWatch), l.joinWatched(h, network.MinWatch)
+		w.addWebhook("hooks.example", admin.SubjectDevice)
+		w.web.server.Store(new(http.RoundTripper(alerts)))
+		awaitEvent := func(want string) {
+			var got []string
+			w.until("the event "+want, 10*time.Minute, func() bool {
+				got = alerts.take()
+				return len(got) > 0
+			})
+			if !slices.Equal(got, []string{want}) {
+				w.Fatalf("events %q, want %q", got, want)
+			}
+		}
+		awaitEvent(switchSite([]*laptop{returns, staysAway}))
+
+		allClear := switchSite([]*laptop{returns})
+		w.until("the device is online", 2*time.Minute, func() bool { return l.listedAt(h, returns).Online })
+		time.Sleep(30 * time.Second) // the leader polls every 15 s, and the event waits for 90 s
+		if early := alerts.take(); len(early) > 0 {
+			w.Fatalf("the events %q have not waited for the other device", early)
+		}
+		scrape := w.serveMetrics(h)
+		for d, wantOffline := range map[*laptop]bool{returns: false, staysAway: true} {
+			address := d.id.Address.String()
+			series := regexp.MustCompile(`(?m)^rootd_network_device_offline\{address="` + address + `".* 1$`)
+			inMetrics := series.Match(scrape())
+			inStatus := strings.Contains(h.awaitProblem(problem.DeviceOffline).Text, address)
+			inList := l.listedAt(h, d).Alert
+			if inMetrics != wantOffline || inStatus != wantOffline || inList != wantOffline {
+				t.Errorf("alert for %s: metrics %t, status %t, list %t, want %t", address, inMetrics, inStatus, inList, wantOffline)
+			}
+		}
+		awaitEvent(allClear)
+	})
 }
 
 var watchSeeds = flag.Uint64("watch.seeds", 2, "number of seeds of TestWatchesAgainstModel")

@@ -69,8 +69,12 @@ type Record struct {
 	Online      bool  `json:"online,omitempty"`       // it may have been seen after At
 	SilentSince int64 `json:"silent_since,omitempty"` // 0: it is online, or the time is unknown
 	Details
-	Alert bool `json:"alert,omitempty"` // it was reported as offline, and not yet as back
+	Alert bool `json:"alert,omitempty"` // a notice has announced that it is offline, and none that it is back
 }
+
+// HasActiveAlert reports whether the device was reported as offline, and has not come back. The alert ends with the device's return,
+// although the notice about that may still wait for other devices.
+func (r Record) HasActiveAlert() bool { return r.Alert && !r.Online }
 
 // Ledger is the record about all devices. Each write of the leader replaces it, so a former leader cannot overwrite newer records.
 type Ledger struct {

@@ -100,7 +100,7 @@ func (svc *Service) describePresence(a *admin.Device, state *fsm.State, n *netwo
 	if isRemembered(d) {
 		a.OfflineSeconds = uint32(ledger.Silence(&tracked, now) / 1000)
 	}
-	a.Alert = tracked.Logged.Alert && tracked.Watch > 0 && !a.Online
+	a.Alert = tracked.Logged.HasActiveAlert() && tracked.Watch > 0 && !a.Online
 }
 
 // decodedLedger saves a list from decoding the ledger again for each device.

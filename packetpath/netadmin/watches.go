@@ -52,7 +52,8 @@ type WatchedDevice struct {
 func (svc *Service) WatchedDevices() (all []WatchedDevice) {
 	state := svc.view.State()
 	for _, f := range svc.watchedDevices(state.Networks) {
-		all = append(all, WatchedDevice{f.in.ID, f.d.Address, f.d.Name, lastseen.Read(state.Records, keyOf(f.d)).Alert})
+		logged := lastseen.Read(state.Records, keyOf(f.d))
+		all = append(all, WatchedDevice{f.in.ID, f.d.Address, f.d.Name, logged.HasActiveAlert()})
 	}
 	return all
 }
