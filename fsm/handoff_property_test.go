@@ -17,6 +17,7 @@ import (
 func TestHandoffsAgainstModel(t *testing.T) {
 	listed := []netip.AddrPort{listed4, listed6}
 	planet := vl1.World{Type: vl1.WorldPlanet, ID: 77, Timestamp: 9, Roots: []vl1.Root{{Identity: bootstrap().Root, Endpoints: listed}}}
+	var drawn, accepted int
 	rapid.Check(t, func(rt *rapid.T) {
 		mod, m := newModel(), &machine{FSM: newFSM(t), t: t, now: began}
 		apply := func(c fsm.Command) {
@@ -26,6 +27,7 @@ func TestHandoffsAgainstModel(t *testing.T) {
 			compare(rt, mod, m.FSM)
 		}
 		start := func(id table.MemberID) { apply(&fsm.MemberUp{ID: id, Name: "m", Endpoints: listed}) }
+		attach := func(id table.MemberID, v6 bool) { apply(roamerAt(id, mod.members[id].epoch, !v6, v6)) }
 		apply(bootstrap())
 		for id := table.MemberID(1); id <= 3; id++ {
 			start(id)
@@ -33,34 +35,31 @@ func TestHandoffsAgainstModel(t *testing.T) {
 		apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
 		minor := rapid.SampledFrom([]uint8{14, 4, 1}).Draw(rt, "minor")
 		apply(fsm.Changes{{Address: roamer, HasKey: true, Key: key(1), Protocol: 11, Major: 1, Minor: minor, Planet: planet.Timestamp}})
-		apply(mod.sighting(1, false))
-		apply(mod.sighting(1, true))
+		attach(1, false)
+		attach(1, true)
 		for range 60 {
 			m.now += 1000 * rapid.SampledFrom([]int64{0, 1, 30, 35, 65, 300, 1200, 21_600}).Draw(rt, "seconds")
 			last := mod.peers[roamer].Handoff
 			switch rapid.SampledFrom([]string{"step", "step", "arrival", "step", "roaming", "restart"}).Draw(rt, "event") {
 			case "step":
+				refused := m.View().State().Counters.HandoffsRefused
 				apply(fsm.Handoffs{mod.drawHandoff(rt)})
+				drawn++
+				if m.View().State().Counters.HandoffsRefused == refused {
+					accepted++
+				}
 			case "arrival":
-				apply(mod.sighting(cmp.Or(last.Target, 1), last.V6))
+				attach(cmp.Or(last.Target, 1), last.V6)
 			case "roaming":
-				apply(mod.sighting(memberIDs().Draw(rt, "to"), rapid.Bool().Draw(rt, "v6")))
+				attach(memberIDs().Draw(rt, "to"), rapid.Bool().Draw(rt, "v6"))
 			case "restart":
 				start(memberIDs().Draw(rt, "restarted"))
 			}
 		}
 	})
-}
-
-// sighting returns the change that attaches the roamer to a member in one family.
-func (m *model) sighting(id table.MemberID, v6 bool) fsm.Changes {
-	c := fsm.Change{Address: roamer, HasKey: true, Key: key(1), Member: id, Epoch: m.members[id].epoch}
-	if v6 {
-		c.V6 = netip.MustParseAddrPort("[2001:db8:77::1]:9993")
-	} else {
-		c.V4 = netip.MustParseAddrPort("192.0.2.77:9993")
+	if accepted < drawn/10 { // about a third is usual
+		t.Errorf("only %d of %d steps were accepted, so the test has compared hardly any handoff", accepted, drawn)
 	}
-	return fsm.Changes{c}
 }
 
 // drawHandoff returns a step by the roamer's member, or one that ends its last handoff.

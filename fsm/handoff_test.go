@@ -35,14 +35,19 @@ func moving(t testing.TB) *machine {
 func (m *machine) seen(id table.MemberID, v4, v6 bool) {
 	m.t.Helper()
 	mem, _ := m.View().State().Member(id)
-	c := fsm.Change{Address: roamer, Key: key(1), HasKey: true, Member: id, Epoch: mem.Epoch}
+	m.must(roamerAt(id, mem.Epoch, v4, v6))
+}
+
+// roamerAt returns the change that attaches the peer to a member in the given families.
+func roamerAt(id table.MemberID, epoch uint16, v4, v6 bool) fsm.Changes {
+	c := fsm.Change{Address: roamer, Key: key(1), HasKey: true, Member: id, Epoch: epoch}
 	if v4 {
 		c.V4 = netip.MustParseAddrPort("192.0.2.77:9993")
 	}
 	if v6 {
 		c.V6 = netip.MustParseAddrPort("[2001:db8:77::1]:9993")
 	}
-	m.must(fsm.Changes{c})
+	return fsm.Changes{c}
 }
 
 // step proposes a step of a handoff of the peer, and reports whether it was accepted.
