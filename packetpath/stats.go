@@ -362,7 +362,7 @@ var CounterDefs = [numCounters]CounterDef{
 	RescuesGivenUp:        {"rescue_given_up_peers", "Stranded devices that did not arrive: they are offline or unreachable."},
 	Roams:                 {"roamed_peers", "Devices that changed their external endpoint."},
 	RoamsDropped:          {"roam_dropped_steps", "Steps for devices that changed their endpoint, dropped because too many were waiting."},
-	PathResets:            {"path_reset_peers", "Devices made to test their direct paths, because they or a partner changed the endpoint, or a root failed."},
+	PathResets:            {"path_reset_peers", "Devices made to test their direct paths, because one end of a path has moved or a root has failed."},
 	PathChecks:            {"path_check_packets", "ECHOs to devices whose pulse stopped, or in the address family that they do not use."},
 	PathsBroken:           {"broken_paths", "Paths on which a device did not answer these ECHOs."},
 	Reopenings:            {"reopen_packets", "Packets through another root that asked a device to open its NAT for this member."},

@@ -18,7 +18,7 @@ type Invitations interface {
 
 // InvitationTerms are what a device gets by an invitation.
 type InvitationTerms struct {
-	Name       string      `json:"name,omitempty" limit:"64"` // "": that of its host
+	Name       string      `json:"name,omitempty" limit:"64"` // default: the host name
 	Tags       []DeviceTag `json:"tags,omitempty" limit:"4"`
 	ForSeconds uint32      `json:"for_seconds,omitempty"` // after which its access ends; 0: never
 	Ephemeral  bool        `json:"ephemeral,omitempty"`
