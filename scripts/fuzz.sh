@@ -22,12 +22,15 @@ run_target() {
 }
 
 # Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays
-# a failing input that was found in the last moment.
+# a failing input that was found in the last moment. Up to three of a hundred runs end like that, so one repetition is not always enough.
 fuzz_target() {
-  run_target "$@" && return
-  grep -qx '    context deadline exceeded' "$output" || return
-  echo "Go has reported the end of the time as a failure; running $2 again"
-  run_target "$@"
+  local repetitions=0 most=3
+  until run_target "$@"; do
+    grep -qx '    context deadline exceeded' "$output" || return
+    ((repetitions < most)) || return
+    repetitions=$((repetitions + 1))
+    echo "Go has reported the end of the time as a failure; running $2 again"
+  done
 }
 
 failed=0 targets=0
