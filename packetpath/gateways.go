@@ -66,6 +66,15 @@ func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	return sent
 }
 
+// RenewStandby makes a device open its NAT for its standby. It returns false if this member does not serve the device, or if the device has
+// no standby.
+func (m *Messenger) RenewStandby(device vl1.Address) bool {
+	w := m.w
+	w.begin()
+	s := w.root.sessions.get(device)
+	return s != nil && w.notifyStandby(s, s.route(w.now), kindStandbyAgain)
+}
+
 // Silence returns the time since the last authentic packet of a device at this member. It returns false if there was none.
 func (r *Root) Silence(device vl1.Address) (time.Duration, bool) {
 	s := r.sessions.get(device)

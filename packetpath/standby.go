@@ -37,6 +37,13 @@ type standby struct {
 	challenged atomic.Pointer[path] // the source of its last ECHO, until that has answered; may be nil
 }
 
+// reachesPeer reports whether the standby has a path on which the peer still answers. The last ECHO does not count, because its answer
+// may be on the way.
+func (sb *standby) reachesPeer() bool {
+	at := sb.at.Load()
+	return at != nil && at.earlier.Load()-at.heard.Load() <= proveFor
+}
+
 // watchMembers notes when a member starts, stops or drains. Peers may have another standby then, or one that has forgotten them.
 func (w *worker) watchMembers(b *rttBook) {
 	state, hash := w.root.view.State(), uint64(0)
@@ -115,7 +122,7 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 		s.forget(f.v6) // nothing keeps the paths of an earlier visit open
 		w.revoke(f.peer)
 	}
-	if (roamed || sb.at.Load() == nil) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
+	if (roamed || !sb.reachesPeer()) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
 		w.notifyAbout(from, kindProbeReady, f)
 	}
 }
@@ -222,6 +229,8 @@ func (w *worker) keepStandbyOpen(s *session) {
 		at.missed.Add(1)
 		w.inc(KeepWarmSent)
 		w.echoAsRelayed(s, at)
+	case !sb.reachesPeer(): // the path to a gateway never gets cold, because it is probed each second
+		w.askToOpen(s)
 	}
 }
 

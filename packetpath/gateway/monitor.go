@@ -60,6 +60,10 @@ type probed struct {
 	calls   int       // without an answer
 	revived time.Time // when it first answered after it went down
 	checks  []*runningCheck
+
+	// needsStandby is set from a failure until the gateway is sent to its standby, which may have lost its path meanwhile. The standby
+	// would ask for that only seconds after the return, when devices may already depend on the gateway.
+	needsStandby bool
 }
 
 // Devices is how a [Monitor] reaches devices. Only Silence is called by several goroutines.
@@ -72,6 +76,8 @@ type Devices interface {
 	IsForeign(device vl1.Address) bool
 	// Probe sends an ECHO, and reports whether there is a path to the device.
 	Probe(device vl1.Address) bool
+	// RenewStandby makes a device open its NAT for its standby. It returns false if this member cannot do that.
+	RenewStandby(device vl1.Address) bool
 	// AskForCertificate asks a device for its certificate of membership, and reports whether there is a path to it.
 	AskForCertificate(k Key) bool
 	// ExpectCertificates has the certificates of the next seconds passed to [Monitor.Presented].
@@ -202,8 +208,12 @@ func (p *prober) round(state *fsm.State, now time.Time) (transitions []transitio
 	for k, g := range p.gateways {
 		if h := health.Get(k); h != g.health {
 			g.health, g.changed, g.missed, g.calls, g.revived = h, now, 0, 0, time.Time{}
+			g.needsStandby = g.needsStandby || h.State == Down
 		}
 		answers := p.echo(k.Device, g, now, leads, hears)
+		if answers && g.needsStandby {
+			g.needsStandby = !p.devices.RenewStandby(k.Device)
+		}
 		p.call(k, g, now, answers)
 		date := p.cluster.View().Clock().Now().UnixMilli()
 		m, isChanged := g.transition(k, p.lastPresented(k), now, date)
