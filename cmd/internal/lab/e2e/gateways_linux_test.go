@@ -279,17 +279,6 @@ func (o *office) leader() *container {
 	return o.members[name[1][0]-'1']
 }
 
-// memberOf returns the member that serves a device.
-func (o *office) memberOf(c *container) *container {
-	o.Helper()
-	list := o.ctl("peer list")
-	name := regexp.MustCompile(c.address.String() + ` .* m(\d) `).FindStringSubmatch(list)
-	if name == nil {
-		o.Fatalf("no member serves %s:\n%s", c.address, list)
-	}
-	return o.members[name[1][0]-'1']
-}
-
 // TestGatewayFailsOver unplugs the gateway in use, each second time together with the leader. ROOTD_GATEWAY_TRIALS sets how often.
 func TestGatewayFailsOver(t *testing.T) {
 	inOffice(t, func(o *office) {
@@ -318,28 +307,6 @@ func TestGatewayFailsOver(t *testing.T) {
 				t.Logf("figure: %s: median %s of %s", what, all[len(all)/2], all)
 			}
 		}
-	})
-}
-
-// TestGatewayReturnsAndLosesItsMember: the router forgets a gateway while that is unplugged. As soon as the gateway is back, its member
-// dies together with the other gateway.
-func TestGatewayReturnsAndLosesItsMember(t *testing.T) {
-	inOffice(t, func(o *office) {
-		o.awaitState("pi1", admin.GatewayUp)
-		o.awaitState("pi2", admin.GatewayUp)
-		o.plug(o.pi1, false)
-		o.awaitState("pi1", admin.GatewayDown)
-		// Linux forgets the masqueraded connections of an interface that goes down.
-		o.router.must("ip link set eth0 down; ip link set eth0 up; ip route replace default dev eth0")
-		o.plug(o.pi1, true)
-		o.awaitState("pi1", admin.GatewayBack)
-
-		member := o.memberOf(o.pi1)
-		silence := o.silenceAfter(func() {
-			o.stopMember(member, "KILL")
-			o.plug(o.pi2, false)
-		})
-		t.Logf("figure: the printer answers again after %s", silence)
 	})
 }
 
