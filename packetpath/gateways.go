@@ -40,13 +40,16 @@ func (w *worker) noteAddresses(device vl1.Address, p vl1.Packet) {
 }
 
 // Probe sends an ECHO to a device if this member serves it or is its standby, and reports whether it has. The device learns no path from
-// that. [Root.Silence] shows the answer.
+// that. [Root.Silence] shows the answer. A standby whose probes get no answer also asks for a new path, each second.
 func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	w := m.w
 	w.begin()
 	s := w.root.sessions.get(device)
 	if s == nil || w.root.fenced.Load() {
 		return false
+	}
+	if sb := s.standby.Load(); sb != nil && !sb.reachesPeer() && w.now-sb.asked.Load() >= proveEvery {
+		w.askToOpen(s, sb) // keepStandbyOpen would not, because probes keep the path from getting cold
 	}
 	if at := w.root.standbyPath(device); at != nil {
 		w.echoAsRelayed(s, at)
@@ -66,13 +69,13 @@ func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	return sent
 }
 
-// RenewStandby makes a device open its NAT for its standby. It returns false if this member does not serve the device, or if the device has
-// no standby.
-func (m *Messenger) RenewStandby(device vl1.Address) bool {
+// RenewStandby tells the standby of a device to ask for a new path at once. It does nothing unless this member serves the device.
+func (m *Messenger) RenewStandby(device vl1.Address) {
 	w := m.w
 	w.begin()
-	s := w.root.sessions.get(device)
-	return s != nil && w.notifyStandby(s, s.route(w.now), kindStandbyAgain)
+	if s := w.root.sessions.get(device); s != nil {
+		w.notifyStandby(s, s.route(w.now), kindStandbyAgain)
+	}
 }
 
 // Silence returns the time since the last authentic packet of a device at this member. It returns false if there was none.

@@ -33,6 +33,7 @@ const (
 // standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
 type standby struct {
 	until      atomic.Int64         // ms
+	asked      atomic.Int64         // ms, when this member last asked to have the peer sent here
 	at         atomic.Pointer[path] // where the peer answers, so it is confirmed; nil: nowhere
 	challenged atomic.Pointer[path] // the source of its last ECHO, until that has answered; may be nil
 }
@@ -123,6 +124,7 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 		w.revoke(f.peer)
 	}
 	if (roamed || !sb.reachesPeer()) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
+		sb.asked.Store(w.now)
 		w.notifyAbout(from, kindProbeReady, f)
 	}
 }
@@ -215,30 +217,29 @@ func (w *worker) keepStandbyOpen(s *session) {
 		return
 	}
 	at := sb.at.Load()
+	isOnline := w.now-s.heard.Load() <= reopenFor
 	switch {
 	case at == nil:
-		if askedMs := sb.until.Load() - standbyFor; w.now-askedMs > proveFor { // or the answer may be on its way
-			w.askToOpen(s)
+		if isOnline && w.now-sb.asked.Load() > proveFor { // or the answer may be on its way
+			w.askToOpen(s, sb)
 		}
 	case s.away(at.addr.Addr(), w.now):
 	case at.missed.Load() >= standbyMaxMissed:
 		sb.at.Store(nil)
 		s.noteInvited(w.now)
-		w.askToOpen(s)
+		if isOnline {
+			w.askToOpen(s, sb)
+		}
 	case w.cold(s, at):
 		at.missed.Add(1)
 		w.inc(KeepWarmSent)
 		w.echoAsRelayed(s, at)
-	case !sb.reachesPeer(): // the path to a gateway never gets cold, because it is probed each second
-		w.askToOpen(s)
 	}
 }
 
-// askToOpen asks the member of a peer once more to send the peer here. It does nothing for a peer that has been silent for long.
-func (w *worker) askToOpen(s *session) {
-	if w.now-s.heard.Load() > reopenFor {
-		return
-	}
+// askToOpen asks the member of a peer once more to send the peer here.
+func (w *worker) askToOpen(s *session, sb *standby) {
+	sb.asked.Store(w.now)
 	for _, v6 := range [2]bool{false, true} {
 		member := w.memberOf(s.id.Address, v6)
 		if member != 0 && member != w.root.member && s.freshest(v6, w.now) == nil {

@@ -20,6 +20,17 @@ func (o *office) putBehindNewNAT(d *laptop) {
 	})
 }
 
+// cutOffFromStandby drops what a device sends to other members than its own.
+func (o *office) cutOffFromStandby(d *laptop) {
+	o.dropAlso(func(from, to netip.Addr) bool { return from == d.addr.Addr() && to != d.at.v4 })
+}
+
+func (d *laptop) echoToMember() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.send(d.packet(vl1.VerbEcho), vl1.SuiteSalsa)
+}
+
 func (o *office) awaitState(gateway *laptop, want string) {
 	o.Helper()
 	o.until("the gateway is "+want, 10*time.Second, func() bool { return o.stateOf(gateway) == want })
@@ -47,6 +58,7 @@ func (o *office) restartMembersExcept(kept *host) {
 // A gateway survives the death of its member only if its standby has a path to it. Each case makes the standby lose that path first.
 func TestStandbyRegainsItsPathToAGateway(t *testing.T) {
 	long(t)
+	const standbyRetry = 1500 * time.Millisecond // a standby without a path asks each second
 	for name, losePath := range map[string]func(*office){
 		"the standby restarts while the gateway is down": func(o *office) {
 			o.whileUnplugged(func() { o.restartMembersExcept(o.pi1.at) })
@@ -58,20 +70,32 @@ func TestStandbyRegainsItsPathToAGateway(t *testing.T) {
 			o.whileUnplugged(func() {
 				o.putBehindNewNAT(o.pi1)
 				o.plug(o.pi1, true)
-				o.pi1.mu.Lock()
-				defer o.pi1.mu.Unlock()
-				o.pi1.send(o.pi1.packet(vl1.VerbEcho), vl1.SuiteSalsa)
+				o.pi1.echoToMember()
 			})
+		},
+		"the gateway is heard before packets reach it": func(o *office) {
+			o.whileUnplugged(func() {
+				o.dropAlso(func(_, to netip.Addr) bool { return to == o.pi1.addr.Addr() })
+				o.plug(o.pi1, true)
+				o.pi1.echoToMember()
+				time.Sleep(500 * time.Millisecond)
+				o.putBehindNewNAT(o.pi1)
+			})
+		},
+		"the first packets of the returned gateway to its standby are lost": func(o *office) {
+			o.whileUnplugged(func() { o.cutOffFromStandby(o.pi1) })
+			o.putBehindNewNAT(o.pi1)
+			time.Sleep(standbyRetry)
 		},
 		"the NAT closes while the gateway is up": func(o *office) {
 			o.putBehindNewNAT(o.pi1)
-			time.Sleep(10 * time.Second)
+			time.Sleep(3*time.Second + standbyRetry) // the standby first waits for answers
 		},
 		"the NAT closes while the standby is unreachable for minutes": func(o *office) {
-			o.dropAlso(func(from, to netip.Addr) bool { return from == o.pi1.addr.Addr() && to != o.pi1.at.v4 })
+			o.cutOffFromStandby(o.pi1)
 			time.Sleep(3 * time.Minute)
 			o.putBehindNewNAT(o.pi1)
-			time.Sleep(40 * time.Second) // its member notifies the standby every half minute
+			time.Sleep(standbyRetry)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

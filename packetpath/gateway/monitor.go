@@ -60,10 +60,6 @@ type probed struct {
 	calls   int       // without an answer
 	revived time.Time // when it first answered after it went down
 	checks  []*runningCheck
-
-	// needsStandby is set from a failure until the gateway is sent to its standby, which may have lost its path meanwhile. The standby
-	// would ask for that only seconds after the return, when devices may already depend on the gateway.
-	needsStandby bool
 }
 
 // Devices is how a [Monitor] reaches devices. Only Silence is called by several goroutines.
@@ -76,8 +72,8 @@ type Devices interface {
 	IsForeign(device vl1.Address) bool
 	// Probe sends an ECHO, and reports whether there is a path to the device.
 	Probe(device vl1.Address) bool
-	// RenewStandby makes a device open its NAT for its standby. It returns false if this member cannot do that.
-	RenewStandby(device vl1.Address) bool
+	// RenewStandby tells the standby of a device to ask for a new path at once, if this member serves the device.
+	RenewStandby(device vl1.Address)
 	// AskForCertificate asks a device for its certificate of membership, and reports whether there is a path to it.
 	AskForCertificate(k Key) bool
 	// ExpectCertificates has the certificates of the next seconds passed to [Monitor.Presented].
@@ -208,15 +204,14 @@ func (p *prober) round(state *fsm.State, now time.Time) (transitions []transitio
 	for k, g := range p.gateways {
 		if h := health.Get(k); h != g.health {
 			g.health, g.changed, g.missed, g.calls, g.revived = h, now, 0, 0, time.Time{}
-			g.needsStandby = g.needsStandby || h.State == Down
 		}
 		answers := p.echo(k.Device, g, now, leads, hears)
-		if answers && g.needsStandby {
-			g.needsStandby = !p.devices.RenewStandby(k.Device)
-		}
 		p.call(k, g, now, answers)
 		date := p.cluster.View().Clock().Now().UnixMilli()
 		m, isChanged := g.transition(k, p.lastPresented(k), now, date)
+		if g.isAboutToReturn(now) {
+			p.devices.RenewStandby(k.Device) // it may have lost its path, and needs one before devices depend on the gateway
+		}
 		if !isChanged {
 			m, isChanged = p.runChecks(k, g, answers, now, date)
 		}
@@ -367,6 +362,11 @@ func (g *probed) transition(k Key, presented, now time.Time, date int64) (transi
 		m.to = g.health.afterAnswer(date)
 	}
 	return m, m.to != m.from
+}
+
+// isAboutToReturn reports whether a gateway that is down was asked for its certificate in this round, or has just presented it.
+func (g *probed) isAboutToReturn(now time.Time) bool {
+	return g.health.State == Down && (g.called.Equal(now) || g.revived.Equal(now))
 }
 
 // suspects returns the gateways of the transitions that the other members must confirm.
