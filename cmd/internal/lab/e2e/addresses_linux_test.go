@@ -128,7 +128,7 @@ func TestJoinThroughNAT(t *testing.T) {
 	}
 	b := binaries{dir}
 	for _, command := range []string{
-		"link set lo up", "link add br0 type bridge", "addr add 10.92.0.254/24 dev br0", "link set br0 up",
+		"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up",
 		"addr add 203.0.113.2/32 dev lo", "route add 203.0.113.1 dev br0 src 203.0.113.2",
 	} {
 		run(t, "ip "+command)
@@ -167,7 +167,7 @@ func TestMemberMovesWhileItRuns(t *testing.T) {
 		return
 	}
 	b := binaries{dir}
-	for _, command := range []string{"link set lo up", "link add br0 type bridge", "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
+	for _, command := range []string{"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
 		run(t, "ip "+command)
 	}
 	fixed, home := procs.MemberTest(t, b.rootd()), procs.MemberTest(t, b.rootd())

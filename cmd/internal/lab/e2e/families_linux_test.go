@@ -48,7 +48,7 @@ func TestOnlyIPv6(t *testing.T) {
 		return
 	}
 	b := binaries{dir}
-	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
+	for _, command := range []string{"link set lo up", addBridge("br0"), "link set br0 up"} {
 		run(t, "ip "+command)
 	}
 	both, _ := b.machineWith(t, 1, true, true)

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -64,7 +65,7 @@ func (o *office) run(t *testing.T, f func(*office)) {
 		inNamespace(t, []string{"ip", "nsenter", "curl", "ping", "nft"}, "../../../rootd", "../../../rootctl")
 		return
 	}
-	for _, command := range []string{"link set lo up", "link add br0 type bridge", "link set br0 up"} {
+	for _, command := range []string{"link set lo up", addBridge("br0"), "link set br0 up"} {
 		run(t, "ip "+command)
 	}
 	o.T, o.programs, o.clients = t, binaries{dir}, [2]string{clients.One, clients.Other}
@@ -113,12 +114,12 @@ func (o *office) addRouter(lan int) *container {
 	if lan%2 == 0 {
 		c.must("ip addr flush dev eth0; ip addr add 81.0.0.%d/24 dev eth0; ip route replace default dev eth0", 128+lan)
 	}
-	c.must(`ip link add lan up type bridge; ip addr add 192.168.%d.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
+	c.must(`ip %s; ip link set lan up; ip addr add 192.168.%d.1/24 dev lan; echo 1 >/proc/sys/net/ipv4/ip_forward
 		nft 'table ip home {
 			chain out { type nat hook postrouting priority 100; oifname "eth0" masquerade; }
 			chain own { type filter hook input priority 0; iifname "eth0" ct state new drop; }
 			chain lan { type filter hook forward priority 0; iifname "eth0" ct state new drop; }
-		}'`, lan)
+		}'`, addBridge("lan"), lan)
 	return c
 }
 
@@ -178,17 +179,25 @@ func (o *office) startCluster() {
 			m.must("%s join %s %s", o.rootctl(), token, settings)
 		}
 		o.startMember(m)
+		o.printLogOnFailure(m)
 	}
 	o.awaitVoters()
 	o.ctl(`config set geo/81.0.0.0/24 "52.37,4.89,25 Amsterdam"`)
 	o.ctl(`config set geo/81.0.0.128/25 "48.86,2.35,25 Paris"`)
 	o.planet = o.TempDir() + "/planet"
 	o.members[0].must("cp %s/planet %s", memberDir, o.planet)
+}
+
+// printLogOnFailure opens the log of a member now, because its container has ended when the test cleans up.
+func (o *office) printLogOnFailure(m *container) {
+	file, err := os.Open(fmt.Sprintf("/proc/%d/root/run/rootd.log", m.pid))
+	if err != nil {
+		o.Fatal(err)
+	}
 	o.Cleanup(func() {
-		for _, m := range o.members {
-			if log, err := os.ReadFile(fmt.Sprintf("/proc/%d/root/run/rootd.log", m.pid)); err == nil && o.Failed() {
-				o.Logf("%s", log)
-			}
+		defer file.Close()
+		if log, err := io.ReadAll(file); err == nil && o.Failed() {
+			o.Logf("%s", log)
 		}
 	})
 }
@@ -279,6 +288,17 @@ func (o *office) leader() *container {
 	return o.members[name[1][0]-'1']
 }
 
+// memberOf returns the member that serves a device.
+func (o *office) memberOf(c *container) *container {
+	o.Helper()
+	list := o.ctl("peer list")
+	name := regexp.MustCompile(c.address.String() + ` .* m(\d) `).FindStringSubmatch(list)
+	if name == nil {
+		o.Fatalf("no member serves %s:\n%s", c.address, list)
+	}
+	return o.members[name[1][0]-'1']
+}
+
 // TestGatewayFailsOver unplugs the gateway in use, each second time together with the leader. ROOTD_GATEWAY_TRIALS sets how often.
 func TestGatewayFailsOver(t *testing.T) {
 	inOffice(t, func(o *office) {
@@ -307,6 +327,28 @@ func TestGatewayFailsOver(t *testing.T) {
 				t.Logf("figure: %s: median %s of %s", what, all[len(all)/2], all)
 			}
 		}
+	})
+}
+
+// TestGatewayReturnsAndLosesItsMember: the router forgets a gateway while that is unplugged. As soon as the gateway is back, its member
+// dies together with the other gateway.
+func TestGatewayReturnsAndLosesItsMember(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.awaitState("pi1", admin.GatewayUp)
+		o.awaitState("pi2", admin.GatewayUp)
+		o.plug(o.pi1, false)
+		o.awaitState("pi1", admin.GatewayDown)
+		// Linux forgets the masqueraded connections of an interface that goes down.
+		o.router.must("ip link set eth0 down; ip link set eth0 up; ip route replace default dev eth0")
+		o.plug(o.pi1, true)
+		o.awaitState("pi1", admin.GatewayBack)
+
+		member := o.memberOf(o.pi1)
+		silence := o.silenceAfter(func() {
+			o.stopMember(member, "KILL")
+			o.plug(o.pi2, false)
+		})
+		t.Logf("figure: the printer answers again after %s", silence)
 	})
 }
 

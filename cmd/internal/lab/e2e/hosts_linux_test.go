@@ -38,7 +38,7 @@ func isolated(t *testing.T, programs []string, prepare func() string) (dir strin
 			run(t, "mount -t tmpfs -o mode=755 tmpfs "+private)
 		}
 		run(t, "ip link set lo up")
-		run(t, "ip link add hub type bridge")
+		run(t, "ip "+addBridge("hub"))
 		run(t, "ip addr add "+hub+"/24 dev hub")
 		run(t, "ip link set hub up")
 		return dir, true

@@ -122,7 +122,7 @@ func withRealClients(t *testing.T, f func(b binaries, m *procs.Member, zerotier,
 		inNamespace(t, []string{"ip", "nsenter", "curl", "wget", "ping", "ssh", "dropbear"}, "../../../rootd", "../../../rootctl")
 		return
 	}
-	for _, command := range []string{"link set lo up", "link add br0 type bridge", "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
+	for _, command := range []string{"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
 		run(t, "ip "+command)
 	}
 	b := binaries{dir}

@@ -110,3 +110,9 @@ func needsIdleMachine(t *testing.T) {
 		t.Skip("needs an idle machine: make test-timed")
 	}
 }
+
+// addBridge returns the arguments of ip that add a bridge with a fixed MAC. Otherwise a bridge has the lowest MAC of its ports, so adding
+// or removing one machine can make the ARP entries of all others wrong.
+func addBridge(name string) string {
+	return "link add " + name + " address 02:00:00:00:00:01 type bridge"
+}

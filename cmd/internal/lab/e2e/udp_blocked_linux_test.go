@@ -62,7 +62,7 @@ func separate(t *testing.T, m *procs.Member, n int) (enter string) {
 }
 
 func (b binaries) udpBlocked(t *testing.T) {
-	run(t, "ip link add br0 type bridge")
+	run(t, "ip "+addBridge("br0"))
 	run(t, "ip addr add 10.92.0.254/24 dev br0")
 	run(t, "ip link set br0 up")
 	run(t, "ip link set lo up")
