@@ -58,11 +58,14 @@ type probe struct {
 	seen             atomic.Uint32
 	arrived, relayed atomic.Int64 // [wait.Millis]; 0: never
 	sent, pushed     atomic.Int64 // the same
-	heard            atomic.Int64 // the same
+	heard, answered  atomic.Int64 // the same
 }
 
 func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
 	seen, taken := p.flow.Read(p.id.Address, verb, payload)
+	if seen.Has(why.Alive) {
+		p.answered.Store(wait.Millis())
+	}
 	if seen.Has(why.HearsPeer) {
 		p.arrived.Store(wait.Millis())
 	}
@@ -331,6 +334,7 @@ func (p *probe) report(root *packetpath.Root, r *why.Report) {
 	}
 	r.Seen, r.Missed = why.Seen(p.seen.Load()), p.missed
 	r.Arrived, r.Relayed, r.Quiet = since(&p.arrived), since(&p.relayed), since(&p.heard)
+	r.Answered = since(&p.answered)
 	r.NAT = root.NAT(p.id.Address)
 	peer, _ := root.Peer(p.id.Address)
 	for _, at := range peer.Paths {

@@ -285,6 +285,25 @@ func TestMerge(t *testing.T) {
 	}
 }
 
+// A device without a failure that answers only ECHOs is said to have left the network.
+func TestMergeDoubtsADeviceThatStopsAnswering(t *testing.T) {
+	stopped, answering := Report{Seen: Alive, Answered: 1700 * time.Millisecond}, Report{Seen: Alive, Answered: 200 * time.Millisecond}
+	for name, c := range map[string]struct {
+		reports     []Report
+		wantFailure bool
+	}{
+		"it moves during the check":  {[]Report{{Reaches: true}, stopped}, true},
+		"it has left the network":    {[]Report{answering}, false},
+		"it answers another member":  {[]Report{stopped, answering}, false},
+		"its member reports no time": {[]Report{{Seen: Alive}}, false},
+		"it is in the network":       {[]Report{stopped, {Seen: Alive | Joined}}, false},
+	} {
+		if r := Merge(c.reports); (r.Failure != "") != c.wantFailure {
+			t.Errorf("%s: %+v", name, r)
+		}
+	}
+}
+
 // TestSenderGetsOnlyWhatTheRulesAllow lists the IP packets with the address of the printer that the root hands the laptop.
 func TestSenderGetsOnlyWhatTheRulesAllow(t *testing.T) {
 	for text, want := range map[string]string{

@@ -67,12 +67,17 @@ type Report struct {
 	Relayed time.Duration `json:"relayed,omitempty"`
 
 	Quiet time.Duration `json:"quiet,omitempty"` // since its last packet on the way that copies take
+	// Answered is the time since it last answered the root. It is 0 without an answer, and at a member below feature level 6.
+	Answered time.Duration `json:"answered,omitempty"`
 
 	Endpoints []netip.Addr  `json:"endpoints,omitempty"` // of its UDP paths to the member
 	TCP       bool          `json:"tcp,omitempty"`       // it reaches the member by TCP
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
 	NAT       *admin.NAT    `json:"nat,omitempty"`
 }
+
+// mostUnanswered is the time for several ECHOs. A device that has left the network still answers each of them.
+const mostUnanswered = time.Second
 
 // Merge combines the reports of all members about one device. A device may use one member for each IP version.
 func Merge(reports []Report) (all Report) {
@@ -90,11 +95,15 @@ func Merge(reports []Report) (all Report) {
 		all.Ahead, all.Missed = all.Ahead || r.Ahead, all.Missed || r.Missed
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
 		all.Quiet = min(all.Quiet, r.Quiet)
+		all.Answered = latest(all.Answered, r.Answered)
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
 		all.NAT = cmp.Or(all.NAT, r.NAT)
 	}
 	if !all.Seen.Has(Configured) { // a member that could not be asked may serve the device
 		all.Failure = cmp.Or(all.Failure, firstFailure(reports))
+	}
+	if !all.Seen.Has(Joined) && all.Answered > mostUnanswered {
+		all.Failure = cmp.Or(all.Failure, "only at the start of the check, so it may be moving to another member")
 	}
 	return all
 }
