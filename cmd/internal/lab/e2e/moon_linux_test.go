@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -84,7 +83,8 @@ func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome)
 
 func (l *moonLab) startFirstMember() {
 	l.Helper()
-	l.start(l.members[0].Machine, l.bin.rootd(), "-data-dir", filepath.Join(l.dir, "m1"), "-udp-workers", "1")
+	l.startRootd(0, "-data-dir", filepath.Join(l.dir, "m1"), "-udp-workers", "1")
+	l.must(l.processes[0].WaitOutput(deadline(l.T), "msg=serving"))
 }
 
 func (l *moonLab) startForeignRoots(program string, sites []*internet.Site) {
@@ -207,7 +207,7 @@ func TestMoon(t *testing.T) {
 	l.must(l.members[0].Renumber(t.Context()))
 	l.settle("after the server has got a new address", a, b, true, time.Minute)
 
-	l.must(l.members[0].Signal(syscall.SIGKILL))
+	l.processes[0].Kill() // it waits for the end of the process, which holds the lock of the data directory
 	l.await("the relay is gone", func() bool { return l.roundTrip(a, b, 1) == 0 })
 	l.startFirstMember()
 	l.settle("after the server has restarted", a, b, true, time.Minute)
@@ -222,7 +222,7 @@ func TestMoon(t *testing.T) {
 	}
 	l.settle("after both clients have restarted", a, b, true, 2*time.Minute)
 
-	l.must(l.members[0].Signal(syscall.SIGKILL))
+	l.processes[0].Kill()
 	l.settle("after the server has died", a, b, false, 8*time.Minute)
 }
 
@@ -243,6 +243,6 @@ func TestMoonOfThreeMembers(t *testing.T) {
 		return regexp.MustCompile(a.address+` +m1 `).MatchString(devices) && regexp.MustCompile(b.address+` +m3 `).MatchString(devices)
 	})
 	l.settle("across two members", a, b, true, time.Minute)
-	l.must(l.members[2].Signal(syscall.SIGKILL))
+	l.processes[2].Kill()
 	l.settle("after the member of one device has died", a, b, true, time.Minute)
 }

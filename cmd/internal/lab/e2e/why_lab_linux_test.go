@@ -127,8 +127,20 @@ func (l *whyLab) startMember(i int) {
 // runMember starts the process of a member that has its data directory.
 func (l *whyLab) runMember(i int) {
 	l.Helper()
+	l.startRootd(i, "-config", filepath.Join(l.dir, l.members[i].Name+".toml"))
+}
+
+// startRootd starts the process of a member. If the test fails, its output is logged.
+func (l *whyLab) startRootd(i int, args ...string) {
+	l.Helper()
 	m := l.members[i]
-	l.processes[i] = l.start(m.Machine, l.programsOf(i).rootd(), "-config", filepath.Join(l.dir, m.Name+".toml"))
+	p := l.start(m.Machine, l.programsOf(i).rootd(), args...)
+	l.processes[i] = p
+	l.Cleanup(func() {
+		if l.Failed() {
+			l.Logf("output of %s:\n%s", m.Name, p.Output())
+		}
+	})
 }
 
 var whyWaiter = testenv.Waiter{Limit: waitLimit, Pause: 300 * time.Millisecond}
@@ -312,11 +324,23 @@ func (l *whyLab) why(c connection) *admin.Diagnosis {
 	return l.whyAt(l.asked%len(l.members), c)
 }
 
+// whyWhenSettled asks again, as the hint says, while a move between members prevents the check. A client that was unplugged may move twice:
+// the reset of its standby can take it there, and the standby hands it back.
+func (l *whyLab) whyWhenSettled(c connection) (d *admin.Diagnosis) {
+	l.Helper()
+	l.await("the devices have settled at their members", func() bool {
+		d = l.why(c)
+		hasMoved := strings.Contains(d.Finding, "has just come to its member") || strings.Contains(d.Finding, "moving to another member")
+		return d.Cause != admin.CauseUnknown || !hasMoved
+	})
+	return d
+}
+
 // well waits until a connection works, and then expects why to say so.
 func (l *whyLab) well(c connection) *admin.Diagnosis {
 	l.Helper()
 	l.await(fmt.Sprint(c.from.name, " reaches ", c.to, " on ", c.protocol), func() bool { return l.works(c) })
-	d := l.why(c)
+	d := l.whyWhenSettled(c)
 	if !d.OK {
 		l.Errorf("%s reaches %s on %s, but: %+v", c.from.name, c.to, c.protocol, d)
 	}
@@ -327,7 +351,7 @@ func (l *whyLab) well(c connection) *admin.Diagnosis {
 func (l *whyLab) broken(c connection, cause, text string) {
 	l.Helper()
 	l.await(fmt.Sprint(c.from.name, " does not reach ", c.to, ": ", text), func() bool { return !l.works(c) })
-	d := l.why(c)
+	d := l.whyWhenSettled(c)
 	if d.OK || d.Cause != cause || !strings.Contains(d.Finding+"\n"+d.Command, text) {
 		l.Errorf("want %s with %q, got %+v", cause, text, d)
 	}
