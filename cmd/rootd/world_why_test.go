@@ -26,6 +26,7 @@ type system struct {
 	rules []vl2.Rule
 
 	unplugged, deaf, firewall bool // deaf: it gets no configuration
+	outside                   bool // it ignores all packets about the network, and still answers ECHOs
 	requests                  int  // pings and SYNs that its stack got
 }
 
@@ -66,6 +67,8 @@ func (s *system) handle(p vl1.Packet) bool {
 	b := p.Payload()
 	switch {
 	case s.unplugged:
+	case s.outside:
+		return p.Verb() == vl1.VerbFrame || p.Verb() == vl1.VerbExtFrame || p.Verb() == vl1.VerbNetworkConfig
 	case p.Verb() == vl1.VerbFrame:
 		s.receive(p.Source(), binary.BigEndian.Uint16(b[8:]), b[frameStart:])
 	case p.Verb() == vl1.VerbExtFrame && len(b) == 9:
@@ -256,6 +259,24 @@ func TestWhyAtAnyMember(t *testing.T) {
 				l.Errorf("the printer got %d packets that the rules drop", printer.requests)
 			}
 		})
+	})
+}
+
+// A device that answers only ECHOs has left the network. That conclusion needs answers until the end of the check.
+func TestWhyNeedsRecentAnswers(t *testing.T) {
+	withTwoSystems(t, func(l *lan, _, printer *system) {
+		const afterFirstAnswers, doubt = 300 * time.Millisecond, "only at the start of the check"
+		asked := l.hosts[2]
+		printer.set(func() { printer.outside = true })
+		l.why(asked, "laptop printer", admin.CauseNotJoined, "printer answers, but it has left this network")
+
+		time.AfterFunc(afterFirstAnswers, func() { printer.set(func() { printer.unplugged = true }) })
+		l.why(asked, "laptop printer", admin.CauseUnknown, doubt)
+		printer.set(func() { printer.unplugged = false })
+
+		// The last report of the printer's member has a recent answer, and no newer report follows.
+		time.AfterFunc(afterFirstAnswers, func() { l.cut(l.hosts[1], asked, true) })
+		l.why(asked, "laptop printer", admin.CauseUnknown, doubt)
 	})
 }
 

@@ -47,6 +47,16 @@ type datedReport struct {
 	at time.Time
 }
 
+// current adds the age of the report to the device's silence. No newer report comes once the device has left the member.
+func (r datedReport) current() why.Report {
+	age := time.Since(r.at)
+	r.Quiet += age
+	if r.Answered != 0 {
+		r.Answered += age
+	}
+	return r.Report
+}
+
 // Observe implements [why.World].
 func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 	flow.Mark = why.FirstMark + rand.N[uint16](why.Marks)
@@ -136,12 +146,11 @@ func (p *polling) observation() (o why.Observation, busy bool) {
 	merged := func(device vl1.Address) why.Report {
 		var all []why.Report
 		for _, m := range p.members() {
-			r := p.reports[device][m.ID]
-			r.Quiet += time.Since(r.at)
+			r := p.reports[device][m.ID].current()
 			if p.mayServe(m, device) { // its failure is the one to show
-				all = slices.Insert(all, 0, r.Report)
+				all = slices.Insert(all, 0, r)
 			} else {
-				all = append(all, r.Report)
+				all = append(all, r)
 			}
 		}
 		return why.Merge(all)
