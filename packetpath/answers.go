@@ -86,6 +86,7 @@ func (w *worker) echo(s *session, at *path, p vl1.Packet, from origin) {
 	if w.answer(from, s, vl1.AppendOKEcho(w.packet(s.id.Address, vl1.VerbOK), p.ID(), payload)) {
 		w.inc(EchoAnswered)
 	}
+	w.correctAtEcho(s, at, p.ID())
 }
 
 // refuseConfig answers a request for the configuration of a network with an error. Otherwise the client would repeat the request.

@@ -124,8 +124,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 // result for the next quarter of an hour. So the wait for the validation of its identity must not count.
 func (w *worker) clockForLatency(sent uint64) uint64 {
 	if w.queued {
-		const rounding = 2 // a latency of 0 or less would count as the worst
-		sent += uint64(max(0, w.root.clock()-w.arrivedMs-rounding))
+		sent += uint64(max(0, w.root.clock()-w.arrivedMs-clockRounding))
 	}
 	if w.around.stepsBack {
 		sent -= stepBackBy

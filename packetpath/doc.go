@@ -27,6 +27,7 @@
 //	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard
 //	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
 //	budget.go     limits addresses that have not answered   otherroots_verdict.go, otherroots_witnesses.go  judge the other roots
+//	latency.go    claims and corrects long round trips
 //	failover_share.go, failover_redirect.go, failover_pin.go  the three steps of a failover
 //
 // # Goroutines

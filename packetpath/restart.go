@@ -69,6 +69,7 @@ func (w *worker) followStoppedPulse(c *checks, b *roamBook, e check) {
 		w.sendPartners(member, s)
 		w.retestPartners(s)
 	case s.relaysHere(w.now):
+	case w.isOutnumbered(): // the others have probably taken the client, and a reset would revive its path here
 	case s.echoesNeeded() > doubtAfter: // its line loses packets, which may explain the missing pulses
 	case w.otherMemberHasFailed(v6):
 		w.retest(b, s)

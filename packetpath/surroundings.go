@@ -167,6 +167,13 @@ func othersUp(state *fsm.State, self table.MemberID) (n int) {
 	return n
 }
 
+// isOutnumbered reports whether this member steps back, and the members that it does not hear are more than half of those that are up.
+// If they live, they take its clients.
+func (w *worker) isOutnumbered() bool {
+	up := 1 + othersUp(w.root.view.State(), w.root.member)
+	return w.around.stepsBack && 2*len(w.around.silent) > up
+}
+
 // mayBeCutOff reports whether the other root has fallen silent together with all other members. The verdict on that root takes a moment
 // longer. Until then this member does not step back, and its offer would take a device that it cannot serve from a member that lives.
 func mayBeCutOff(othersUp int, around *surroundings, rootAnsweredMs, now int64) bool {

@@ -17,7 +17,7 @@ import (
 //
 // A member that answers but cannot relay would pass the client's test. So it steps back when another root accuses it of that, or when it
 // hears neither another root nor a majority of its cluster. It then sends its packets as if they were relayed, which revives no path, and
-// claims a long round trip. Clients that reach nothing else keep it.
+// claims a long round trip (latency.go). Clients that reach nothing else keep it.
 const (
 	sweepPerTick = 1_000 // resets: 10,000 a second
 	// A root that comes and goes must not have all clients reset all the time.
@@ -25,10 +25,6 @@ const (
 	sweepBurst = 12
 	// sweepFirst is how long, in ms, a sweep holds back the handoff of a client. That would end the reset.
 	sweepFirst = 3_000
-
-	stepBackBy = 1_000 // ms that a member which steps back adds to the round trip
-	// A client averages each round trip with the one before. So this many true ones make up for stepBackBy.
-	correctingAnswers = 8
 )
 
 // sweepKind is which clients a sweep resets. A greater kind includes the lesser.
@@ -165,32 +161,6 @@ func (w *worker) abortStalled(at *path) {
 	}
 	if tcp, ok := w.root.tcp.(interface{ Abort(client netip.AddrPort) }); ok {
 		tcp.Abort(at.addr)
-	}
-}
-
-// steerByLatency follows the answer to a HELLO. A client that was told a long round trip must not leave for a root that it cannot reach
-// either, so it is reset. When this member is well again, the client gets the true round trip until it believes it.
-func (w *worker) steerByLatency(s *session, at *path, helloID uint64, ok vl1.OKHello) {
-	switch {
-	case w.around.stepsBack:
-		s.marks.set(markSlowed, true)
-		s.marks.set(markCorrected, false)
-		if at.confirmed.Load() && s.settled() && w.testsPaths() {
-			w.request(request{kind: kindKnock, s: s, at: at})
-		}
-	case s.marks.has(markSlowed) && at.confirmed.Load():
-		s.marks.set(markCorrected, true)
-		ok.Worlds = nil
-		for range correctingAnswers {
-			w.seal(at.origin, s, vl1.AppendOKHello(w.packet(s.id.Address, vl1.VerbOK), helloID, &ok))
-		}
-	}
-}
-
-// forgetCorrection ends the correction of the round trip. It waits for a visit, because each socket of the client needs it.
-func (s *session) forgetCorrection() {
-	if s.marks.has(markCorrected) {
-		s.marks.set(markSlowed|markCorrected, false)
 	}
 }
 
