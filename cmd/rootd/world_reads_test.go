@@ -50,6 +50,31 @@ func (w *world) isolate(h *host, cut bool) {
 	}
 }
 
+// The first copy of each change goes to a leader that is cut off. A device that moves at this moment is out until the log has its member.
+func TestChangesFollowTheNewLeader(t *testing.T) {
+	inWorld(t, 1, 3, nil, func(w *world) {
+		former := w.leader().host
+		followers := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return h == former })
+		w.isolate(former, true)
+		defer w.isolate(former, false)
+		results := make(chan error, len(followers))
+		for _, h := range followers {
+			w.ending.Go(func() {
+				_, err := h.running().cluster.Propose(w.Context(), &fsm.Set{Key: "max_peers", Value: "50000"})
+				results <- err
+			})
+		}
+		leads := func(h *host) bool { return h.running().cluster.Replica.IsLeader() }
+		w.until("a follower leads", time.Minute, func() bool { return slices.ContainsFunc(followers, leads) })
+		w.until("the new leader has both changes", time.Second, func() bool { return len(results) == len(followers) })
+		for range followers {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
 func TestReadsAreCurrentOrMarked(t *testing.T) {
 	inWorld(t, 1, 3, nil, func(w *world) {
 		for i, reader := range w.hosts {

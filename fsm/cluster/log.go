@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -76,18 +77,44 @@ func (l *Log) leaderID() string {
 	return id
 }
 
+var errLeaderChanged = errors.New("the leader has changed")
+
+// untilLeaderChanges returns a context that ends with [errLeaderChanged] once hasChanged is true. A call to a leader that is cut off would
+// otherwise wait for its deadline, even after Raft has noticed the loss.
+func untilLeaderChanges(ctx context.Context, hasChanged func() bool) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		if wait.Until(ctx, leaderPoll, hasChanged) {
+			cancel(errLeaderChanged)
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
 // forward puts an entry into the log of the leader, another member. It sends the entry at most once.
 func (l *Log) forward(ctx context.Context, entry []byte) (fsm.Response, error) {
-	leader, err := l.calls.leaderTarget()
+	leader, err := l.calls.leader()
 	if err != nil {
 		return fsm.Response{}, replica.NotAppended(err)
 	}
-	a, err := callApply.askWith(ctx, l.calls, l.calls.caller, leader, entry)
+	target, err := l.calls.target(leader)
+	if err != nil {
+		return fsm.Response{}, replica.NotAppended(err)
+	}
+	// Giving up leaves the outcome unknown. So it waits for a successor: until then the leader may answer, and no other attempt can succeed.
+	ctx, cancel := untilLeaderChanges(ctx, func() bool {
+		present := fsm.ServerMember(l.leaderID())
+		return present != 0 && present != leader
+	})
+	defer cancel()
+	a, err := callApply.askWith(ctx, l.calls, l.calls.caller, target, entry)
 	switch code := rpc.CodeOf(err); {
 	case code == rpc.CodeRefused:
 		return fsm.Response{Err: err}, err
 	case code == codeNotAppended, code == rpc.CodeBusy, errors.Is(err, rpc.ErrNotSent):
 		return fsm.Response{}, replica.NotAppended(err)
+	case err != nil && errors.Is(context.Cause(ctx), errLeaderChanged):
+		return fsm.Response{}, fmt.Errorf("%w: %w", replica.ErrNotLeader, errLeaderChanged)
 	}
 	return fsm.Response{Epoch: a.Epoch, Member: a.Member, Index: a.Index}, err
 }

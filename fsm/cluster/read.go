@@ -182,8 +182,6 @@ func (l *Log) syncOnce(ctx context.Context) error {
 	}
 }
 
-var errLeaderChanged = errors.New("the leader has changed")
-
 // syncWithLeader gets the read index and waits until the view has it.
 func (l *Log) syncWithLeader(ctx context.Context) error {
 	if l.calls == nil || l.replica.IsLeader() || l.replica.DecidesAlone() {
@@ -193,15 +191,9 @@ func (l *Log) syncWithLeader(ctx context.Context) error {
 		}
 		return l.replica.WaitApplied(ctx, index)
 	}
-	// A call to a leader that is cut off would wait for its deadline, even after Raft has noticed the loss.
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	leader := l.leaderID()
-	go func() {
-		if wait.Until(ctx, leaderPoll, func() bool { return l.leaderID() != leader }) {
-			cancel(errLeaderChanged)
-		}
-	}()
+	ctx, cancel := untilLeaderChanges(ctx, func() bool { return l.leaderID() != leader })
+	defer cancel()
 	index, err := callReadIndex.AskLeader(ctx, l.calls, None{})
 	if err == nil {
 		err = l.replica.WaitApplied(ctx, index)
