@@ -226,6 +226,13 @@ func (l *whyLab) startClient(c *whyClient, planetDir string) {
 	l.cli(c, "join "+l.network)
 }
 
+func (l *whyLab) restart(c *whyClient) {
+	l.Helper()
+	c.process.Kill()
+	c.address = "" // startClient waits until the client has reported it
+	l.startClient(c, filepath.Join(l.dir, "m1"))
+}
+
 func (l *whyLab) createNetwork() {
 	l.Helper()
 	var created admin.Network

@@ -399,9 +399,3 @@ func (s *whyStage) deadPath() {
 	}
 	undo()
 }
-
-func (s *whyStage) restart(c *whyClient) {
-	c.process.Kill()
-	c.address = ""
-	s.startClient(c, filepath.Join(s.dir, "m1"))
-}
