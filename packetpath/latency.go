@@ -6,8 +6,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A member that steps back (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path until
-// another such answer changes it. If the member did not correct it later, the client could prefer the next member that steps back.
+// A member that steps back (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
+// until another such answer changes it. If the member did not correct it later, the client could prefer the next member that steps back.
 //
 // The latency is the client's clock minus the timestamp in the answer. So only a HELLO allows an exact correction. But a client that has
 // moved to another member sends no HELLO here, only an ECHO when a reset tests its paths. It accepts the answer to a HELLO for that ECHO,
