@@ -197,6 +197,8 @@ func (d *device) whois(t *testing.T, a vl1.Address) vl1.Identity {
 }
 
 // ask repeats a request until it is answered, and returns the OK or the ERROR. It ignores late answers to requests from earlier calls.
+// A request for the device's certificate is no refusal: the answer follows a second later. An idle member sends one if the device has
+// missed a push, and this device takes no push unless a test reads it.
 func (d *device) ask(t *testing.T, suite vl1.Suite, request func() vl1.Packet) vl1.Packet {
 	t.Helper()
 	again := time.NewTicker(1200 * time.Millisecond)
@@ -217,7 +219,8 @@ func (d *device) ask(t *testing.T, suite vl1.Suite, request func() vl1.Packet) v
 					return p
 				}
 			case vl1.VerbError:
-				if m, err := vl1.DecodeError(p); err == nil && asked[m.InReID] {
+				m, err := vl1.DecodeError(p)
+				if err == nil && asked[m.InReID] && m.Code != vl1.ErrorNeedMembership {
 					return p
 				}
 			}
