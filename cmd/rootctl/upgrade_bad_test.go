@@ -19,18 +19,19 @@ func TestBadVersions(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
+	badVersions := map[variant]struct{ rootd, patience, why string }{
+		crash:  {crash.build(t, "rootd"), "6s", "it did not come back within 6s: "},
+		deaf:   {deaf.build(t, "rootd"), "20s", "it does not answer a HELLO at "}, // the start is slow on a busy machine
+		forget: {forget.build(t, "rootd"), "60s", "it lost its log; use --rollback"},
+	}
 	h := startOperator(t, 0)
 	h.grow()
 	stop := h.watch()
-	for v, how := range map[variant]struct{ patience, why string }{
-		crash:  {"6s", "it did not come back within 6s: "},
-		deaf:   {"20s", "it does not answer a HELLO at "}, // the start is slow on a busy machine
-		forget: {"60s", "it lost its log; use --rollback"},
-	} {
+	for v, how := range badVersions {
 		if v == forget {
 			h.leads("m2") // so that m1, which bootstrapped the log, is upgraded first
 		}
-		h.builds(h.variant(v, "rootd"), h.Rootd)
+		h.builds(how.rootd, h.Rootd)
 		fleet := h.fleet("60s")
 		h.waitHealthy(fleet)
 		code, out := h.run(0, "upgrade", "--fleet", h.fleet(how.patience), "--yes", "--save", "")

@@ -53,8 +53,8 @@ func newOwnUpgrades(t *testing.T) *ownUpgrades {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
-	c := &ownUpgrades{realCluster: newRealCluster(t, 0, 10*time.Minute+time.Duration(*turnRounds+*turnKills)*time.Minute)}
-	c.installed, c.next = filepath.Join(t.TempDir(), "rootd"), c.variant(faulty, "rootd")
+	c := &ownUpgrades{installed: filepath.Join(t.TempDir(), "rootd"), next: faulty.build(t, "rootd")}
+	c.realCluster = newRealCluster(t, 0, 10*time.Minute+time.Duration(*turnRounds+*turnKills)*time.Minute)
 	c.install(c.Rootd)
 	c.Rootd = c.installed
 	return c

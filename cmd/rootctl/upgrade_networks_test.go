@@ -17,9 +17,9 @@ func TestNetworksAfterUpgrade(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
+	older, olderctl := previous.build(t, "rootd"), previous.build(t, "rootctl")
 	c := newRealCluster(t, 0, 15*time.Minute)
 	h := &operator{realCluster: c, ctx: c.Ctx}
-	older, olderctl := h.variant(previous, "rootd"), h.variant(previous, "rootctl")
 	must := func(ctl string, code int, want string, args ...string) {
 		t.Helper()
 		cmd := exec.CommandContext(h.ctx, ctl, args...)

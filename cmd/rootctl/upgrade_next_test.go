@@ -124,8 +124,8 @@ func TestNextVersion(t *testing.T) {
 		t.Skip("builds and starts processes")
 	}
 	t.Parallel()
+	next, nextctl := next.build(t, "rootd"), next.build(t, "rootctl")
 	h := startOperator(t, 0)
-	next, nextctl := h.variant(next, "rootd"), h.variant(next, "rootctl")
 	fleet := h.fleet("60s")
 	h.waitHealthy(fleet)
 	h.grow()

@@ -176,14 +176,15 @@ func (v variant) overlay(t testing.TB, root string) string {
 // does not read the file.
 var overlays sync.Map
 
-// variant builds rootd or rootctl as a variant, whose name becomes its version.
-func (c *realCluster) variant(v variant, program string) string {
-	c.Helper()
+// build builds rootd or rootctl as the variant, whose name becomes its version. Call it before the cluster is made: it compiles many
+// packages again, and on a busy machine that would use up the cluster's time limit.
+func (v variant) build(t *testing.T, program string) string {
+	t.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
-		c.Fatal(err)
+		t.Fatal(err)
 	}
-	overlay, _ := overlays.LoadOrStore(string(v)+" "+program, v.overlay(c, root))
-	dir := procs.Build(c, "-overlay="+overlay.(string), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
+	overlay, _ := overlays.LoadOrStore(string(v)+" "+program, v.overlay(t, root))
+	dir := procs.Build(t, "-overlay="+overlay.(string), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../"+program)
 	return filepath.Join(dir, program)
 }
