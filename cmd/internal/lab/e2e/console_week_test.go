@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -20,7 +19,6 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/vl1"
@@ -28,18 +26,7 @@ import (
 
 const axePackage = "axe-core@4.14.1"
 
-// installFromNPM returns a new directory that has a package.
-func installFromNPM(t *testing.T, name string) string {
-	t.Helper()
-	npm, dir := testenv.Program(t, "npm"), t.TempDir()
-	install := exec.CommandContext(deadline(t), npm, "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", name)
-	if output, err := install.CombinedOutput(); err != nil {
-		t.Fatalf("install %s: %v\n%s", name, err, output)
-	}
-	return dir
-}
-
-// tab is a browser that is logged in to the console. It counts what its user does.
+// tab is a tab of a real browser. It counts what its user does.
 type tab struct {
 	*testing.T
 	ctx    context.Context
@@ -48,26 +35,14 @@ type tab struct {
 	clicks int    // with the keys that load a page
 }
 
+// openTab returns a tab that has opened a login link of the console, and can inspect pages.
 func openTab(t *testing.T, link string) *tab {
 	t.Helper()
-	browser := testenv.Program(t, "chromium", "chromium-browser", "google-chrome")
 	axe, err := os.ReadFile(filepath.Join(installFromNPM(t, axePackage), "node_modules/axe-core/axe.min.js"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(browser), chromedp.WSURLReadTimeout(2*time.Minute),
-		chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
-	if os.Geteuid() == 0 {
-		o = append(o, chromedp.NoSandbox)
-	}
-	all, stop := chromedp.NewExecAllocator(t.Context(), o...)
-	t.Cleanup(stop)
-	ctx, closeTab := chromedp.NewContext(all)
-	t.Cleanup(closeTab)
-	if err := chromedp.Do(ctx); err != nil { // the browser lives as long as the context that starts it
-		t.Fatal(err)
-	}
-	b := &tab{T: t, ctx: ctx, axe: string(axe)}
+	b := &tab{T: t, ctx: startBrowser(t), axe: string(axe)}
 	b.base, _, _ = strings.Cut(link, "/login")
 	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
 	return b
@@ -75,10 +50,19 @@ func openTab(t *testing.T, link string) *tab {
 
 func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
 	b.Helper()
-	patience, cancel := context.WithTimeout(b.ctx, time.Minute)
+	patience, cancel := context.WithTimeout(b.ctx, waitLimit)
 	defer cancel()
 	if err := chromedp.Do(patience, steps...); err != nil {
 		b.Fatalf("%v, on this page:\n%s", err, b.evaluate("document.body.innerText"))
+	}
+}
+
+// doEach logs each step before it begins, so that a failure shows which one did not end.
+func (b *tab) doEach(what string, steps ...chromedp.Action[chromedp.Void]) {
+	b.Helper()
+	for i, step := range steps {
+		b.Logf("%s, step %d", what, i+1)
+		b.do(step)
 	}
 }
 
