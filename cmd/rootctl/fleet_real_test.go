@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/transport/wait"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // documentedFleet is a fleet built with the commands in docs/second-cluster.md. Each machine is a directory and a loopback address.
@@ -89,15 +89,17 @@ func (w *documentedFleet) on(machine int, commands ...string) (out string) {
 // eventually runs a command until it succeeds, and returns the output of that run.
 func (w *documentedFleet) eventually(args ...string) string {
 	w.Helper()
-	for end := time.Now().Add(2 * time.Minute); ; {
-		out, err := w.try(args...)
-		if err == nil {
-			return out
-		}
-		if time.Now().After(end) || strings.Contains(out, "unknown") || !wait.For(w.ctx, 250*time.Millisecond) {
-			w.Fatalf("rootctl %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
+	var out string
+	var err error
+	testenv.Waiter{Limit: 2 * time.Minute, Pause: 250 * time.Millisecond}.Poll(func() bool {
+		out, err = w.try(args...)
+		isMistyped := strings.Contains(out, "unknown")
+		return err == nil || isMistyped
+	})
+	if err != nil {
+		w.Fatalf("rootctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
+	return out
 }
 
 func (w *documentedFleet) try(args ...string) (string, error) {
@@ -155,27 +157,30 @@ func TestDocumentedFleet(t *testing.T) {
 func (w *documentedFleet) publish(fleet string) {
 	w.Helper()
 	key, next := filepath.Join(w.dir, "1", "planet.key"), filepath.Join(w.dir, "planet.new")
-	for end := time.Now().Add(time.Minute); ; {
-		if _, err := w.try("fleet", "planet", "show", "--fleet", fleet); err == nil {
-			return
+	isPublished := func() bool {
+		_, err := w.try("fleet", "planet", "show", "--fleet", fleet)
+		return err == nil
+	}
+	testenv.Waiter{Limit: time.Minute, Pause: time.Second}.NoError(w, func() error {
+		if isPublished() {
+			return nil
 		}
 		if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			w.Fatal(err)
 		}
 		if out := w.eventually("fleet", "planet", "prepare", "--fleet", fleet, "--out", next); strings.Contains(out, "nothing to do") {
-			continue
+			testenv.Waiter{Limit: 5 * time.Minute, Pause: time.Second}.Until(w, "the clusters have passed their planet on", isPublished)
+			return nil
 		}
 		w.refused("signed by the key it names", "fleet", "planet", "publish", next, "--fleet", fleet)
 		w.eventually("planet", "sign", next, "--key", key)
 		out, err := w.try("fleet", "planet", "publish", next, "--fleet", fleet)
-		if err == nil {
-			w.Logf("%s", out)
-			return
+		if err != nil {
+			return fmt.Errorf("publish the planet: %w\n%s", err, out)
 		}
-		if time.Now().After(end) || !wait.For(w.ctx, time.Second) {
-			w.Fatalf("%v\n%s", err, out)
-		}
-	}
+		w.Logf("%s", out)
+		return nil
+	})
 }
 
 // guarded kills two of Bob's three members and checks that disruptive commands on Alice are refused unless overridden.

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -33,6 +34,11 @@ func newRealCluster(t *testing.T, members int, limit time.Duration) *realCluster
 	bin := procs.Build(t, ".", "../rootd")
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	t.Cleanup(cancel)
+	t.Cleanup(func() {
+		if t.Failed() && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			t.Logf("the cluster's time limit of %v has ended, and all commands have failed since then", limit)
+		}
+	})
 	c := emptyRealCluster(ctx, t, bin)
 	for i := range members {
 		m := c.Machine(fmt.Sprint("m", i+1))

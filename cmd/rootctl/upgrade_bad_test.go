@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // TestBadVersions upgrades to builds that crash, answer no HELLO, or lose their log. The upgrade must stop at the first member while the
@@ -73,12 +73,12 @@ func (h *operator) forgotten(back []string) {
 		}
 		return nil
 	}
+	waiter := testenv.Waiter{Limit: time.Minute, Pause: 20 * time.Millisecond}
 	var lost *admin.Member
-	for end := time.Now().Add(time.Minute); lost == nil; lost = look(func(m *admin.Member) bool { return m.LogGone && m.Role == admin.RoleVoter }) {
-		if time.Now().After(end) || !wait.For(h.ctx, 20*time.Millisecond) {
-			h.Fatal("no voter has lost its log")
-		}
-	}
+	waiter.Until(h, "a voter has lost its log", func() bool {
+		lost = look(func(m *admin.Member) bool { return m.LogGone && m.Role == admin.RoleVoter })
+		return lost != nil
+	})
 	for _, m := range h.Members {
 		if m.Args[1] != lost.Name {
 			h.must(1, "it does not report its log as gone", "member", "readmit", m.Args[1], "--data-dir", m.DataDir)
@@ -95,9 +95,5 @@ func (h *operator) forgotten(back []string) {
 	}()
 	// The member votes again after it has been stable for 10 s. The rollback waits for that.
 	readmitted := func(m *admin.Member) bool { return m.Name == lost.Name && m.Role == admin.RoleNonvoter }
-	for end := time.Now().Add(time.Minute); look(readmitted) == nil; {
-		if time.Now().After(end) || !wait.For(h.ctx, 20*time.Millisecond) {
-			h.Fatalf("%s was not readmitted", lost.Name)
-		}
-	}
+	waiter.Until(h, lost.Name+" is readmitted", func() bool { return look(readmitted) != nil })
 }

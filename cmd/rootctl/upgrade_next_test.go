@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -10,9 +11,12 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
+
+// logWaiter waits for a state that only needs the members to exchange entries of the log.
+var logWaiter = testenv.Waiter{Limit: 30 * time.Second, Pause: 100 * time.Millisecond}
 
 // builds sets the binaries that the fleet file's upgrade and rollback commands install.
 func (h *operator) builds(upgrade, rollback string) {
@@ -33,8 +37,8 @@ func (h *operator) must(code int, want string, args ...string) {
 // Raft counts an entry as applied before the state machine has processed it, so a member may lag for a moment.
 func (h *operator) equal(when string) {
 	h.Helper()
-	end := time.Now().Add(30 * time.Second)
-	for {
+	// The index keeps growing, so many tries can miss the moment in which it is the same at all members.
+	testenv.Waiter{Limit: logWaiter.Limit, Pause: 20 * time.Millisecond}.NoError(h, func() error {
 		var seen []string
 		index := map[uint64]bool{}
 		contents := map[string]bool{}
@@ -53,51 +57,46 @@ func (h *operator) equal(when string) {
 			index[s.Raft.AppliedIndex], contents[s.Cluster.Contents] = true, true
 			seen = append(seen, fmt.Sprintf("%s has %.8s at %d", s.Name, s.Cluster.Contents, s.Raft.AppliedIndex))
 		}
-		switch {
-		case len(index) == 1 && len(contents) == 1:
-			h.Logf("%s: %s", when, seen[0])
-			return
-		case time.Now().After(end) || !wait.For(h.ctx, 20*time.Millisecond):
-			h.Fatalf("%s: the members never reached the same index and state: %v", when, seen)
+		if len(index) != 1 || len(contents) != 1 {
+			return fmt.Errorf("%s: the members differ in their index or state: %v", when, seen)
 		}
-	}
+		h.Logf("%s: %s", when, seen[0])
+		return nil
+	})
 }
 
 // leads moves leadership to a member.
 func (h *operator) leads(name string) {
 	h.Helper()
-	end := time.Now().Add(30 * time.Second)
-	for {
+	logWaiter.NoError(h, func() error {
 		all, err := h.Admin(0).Members(h.ctx)
 		if err == nil && all.Leader == name {
-			return
+			return nil
 		}
 		if err == nil && all.Leader != "" {
 			_, err = h.Admin(0).TransferLeadership(h.ctx, name)
 		}
-		if time.Now().After(end) || !wait.For(h.ctx, 100*time.Millisecond) {
-			h.Fatalf("%s does not lead: %v", name, err)
-		}
-	}
+		return errors.Join(fmt.Errorf("%s does not lead", name), err)
+	})
 }
 
 // notes waits until the setting last_note exceeds n, and returns its value.
 func (h *operator) notes(n int) int {
 	h.Helper()
-	end := time.Now().Add(30 * time.Second)
-	for {
+	var last int
+	logWaiter.NoError(h, func() error {
 		all, err := h.Admin(0).Settings(h.ctx)
 		for _, s := range all {
 			if s.Key == "last_note" {
-				if got, _ := strconv.Atoi(s.Value); got > n {
-					return got
-				}
+				last, err = strconv.Atoi(s.Value)
 			}
 		}
-		if time.Now().After(end) || !wait.For(h.ctx, 100*time.Millisecond) {
-			h.Fatalf("no note after %d: %v", n, err)
+		if err == nil && last > n {
+			return nil
 		}
-	}
+		return errors.Join(fmt.Errorf("no note after %d", n), err)
+	})
+	return last
 }
 
 // grow adds some peers to the state.
@@ -197,15 +196,17 @@ func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 // compacted waits for a member that has a snapshot after the given index.
 func (h *operator) compacted(index uint64) *procs.Member {
 	h.Helper()
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end) && wait.For(h.ctx, 100*time.Millisecond); {
+	var found *procs.Member
+	logWaiter.NoError(h, func() error {
 		for i, m := range h.Members {
 			if s, err := h.Admin(i).Status(h.ctx); err == nil && s.Raft.SnapshotIndex > index {
-				return m
+				found = m
+				return nil
 			}
 		}
-	}
-	h.Fatalf("no member has a snapshot after %d", index)
-	return nil
+		return fmt.Errorf("no member has a snapshot after %d", index)
+	})
+	return found
 }
 
 // older checks the old version once the new level is in use. A member refuses to start, whether it finds the level in the log or in a

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // rollKillsVariable sets how often the test kills a rolling restart; see make soak-upgrade.
@@ -314,12 +314,10 @@ func (h *operator) stops(fleet string) {
 // waitHealthy waits until rootctl fleet status succeeds.
 func (h *operator) waitHealthy(fleet string) {
 	h.Helper()
-	var out string
-	for end := time.Now().Add(time.Minute); time.Now().Before(end) && wait.For(h.ctx, 250*time.Millisecond); {
-		code := 0
-		if code, out = h.run(0, "fleet", "status", "--fleet", fleet); code == 0 {
-			return
+	testenv.Waiter{Limit: time.Minute, Pause: 250 * time.Millisecond}.NoError(h, func() error {
+		if code, out := h.run(0, "fleet", "status", "--fleet", fleet); code != 0 {
+			return fmt.Errorf("the fleet is not healthy:\n%s", out)
 		}
-	}
-	h.Fatalf("the fleet is not healthy:\n%s", out)
+		return nil
+	})
 }

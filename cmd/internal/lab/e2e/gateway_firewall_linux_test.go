@@ -108,16 +108,15 @@ func (m *gatewayMachine) invite(v install.Invitation, ranges ...string) {
 func (m *gatewayMachine) finds(when string, lists ...[]string) {
 	m.Helper()
 	want := slices.Sorted(slices.Values(slices.Concat(lists...)))
-	for end := time.Now().Add(time.Minute); ; {
-		found := strings.FieldsFunc(m.sh("sh /release/gateway_machine.sh scan"), func(r rune) bool { return r == '\n' })
+	var found []string
+	testenv.Waiter{Limit: time.Minute}.Poll(func() bool {
+		found = strings.FieldsFunc(m.sh("sh /release/gateway_machine.sh scan"), func(r rune) bool { return r == '\n' })
 		slices.Sort(found)
-		if slices.Equal(found, want) {
-			return
-		}
-		isOpen := slices.ContainsFunc(found, func(line string) bool { return !slices.Contains(want, line) })
-		if isOpen || time.Now().After(end) {
-			m.Fatalf("%s (-want +found):\n%s\n%s", when, cmp.Diff(want, found), m.sh("nft list ruleset || iptables-save"))
-		}
+		isTooOpen := slices.ContainsFunc(found, func(line string) bool { return !slices.Contains(want, line) })
+		return isTooOpen || slices.Equal(found, want)
+	})
+	if !slices.Equal(found, want) {
+		m.Fatalf("%s (-want +found):\n%s\n%s", when, cmp.Diff(want, found), m.sh("nft list ruleset || iptables-save"))
 	}
 }
 
