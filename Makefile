@@ -79,9 +79,16 @@ nightly: ## Run all tests, and the checks that are too slow for .ci/run; .ci/nig
 	@.ci/nightly $(PARTS)
 
 # Each package gets half of the cores: idle threads of the Go runtime take time from the other packages.
+TEST_ALL = $(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel $(or $(PARALLEL),4) -timeout $(or $(TIMEOUT),40m)
+
 .PHONY: test-all
 test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
-	@$(TEST) -cpu $$((($(CORES) + 1) / 2)) -parallel $(or $(PARALLEL),4) -timeout $(or $(TIMEOUT),40m) $(PKGS)
+	@$(TEST_ALL) $(PKGS)
+
+# If a package is named on its command line, Go holds the output back until all its tests have ended.
+.PHONY: test-package
+test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/rootd [TIMEOUT=40m] [PARALLEL=4]
+	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/rootd)) && $(TEST_ALL)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones

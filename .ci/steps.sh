@@ -22,7 +22,9 @@ step() {
   elif grep -q '^warning: ' "$logs/$name"; then
     result="ok, with a warning"
   fi
-  printf '%s\t%d\t%s\n' "$name" $((SECONDS - began)) "$result" >>"$logs/results"
+  local seconds=$((SECONDS - began))
+  printf '=== %s: %s after %d s\n' "$name" "$result" "$seconds"
+  printf '%s\t%d\t%s\n' "$name" "$seconds" "$result" >>"$logs/results"
 }
 
 # have PROGRAM…: succeeds if one of the programs is installed.
