@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -156,6 +157,12 @@ func (s *site) firm() []*device {
 		d.join(s.T, s.home)
 	}
 	s.ctl("network", "set", "office", "--add-route", "192.168.1.0/24 through router", "--yes")
+	// A member answers a device before the log has its identity.
+	eventually(s.T, "the log has the identities of all devices", func() bool {
+		var listed []admin.Device
+		s.decode(&listed, "network", "device", "list", "office")
+		return !slices.ContainsFunc(listed, func(d admin.Device) bool { return d.Identity == "" })
+	})
 	old.Kill()
 
 	archive, m := filepath.Join(s.TempDir(), "m1.rootd"), s.Machine("m1")
