@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-const askAgain = "ask again in a minute; rootctl status shows whether all members are up and upgraded"
+const askAgain = "ask again in two minutes; rootctl status shows whether all members are up and upgraded"
 
 func (d *diagnosis) reportOf(p *Party) *Report {
 	if p == d.Sender {
