@@ -147,7 +147,7 @@ func (w *worker) blocksRelay(b []byte, hopByte int, from origin) bool {
 // refuse remembers a refused device, so that it is counted, and reported to the log as soon as it is allowed.
 func (w *worker) refuse(s *session) {
 	a := &w.root.access
-	if _, known := a.refused.Load(s); known || s.probe.Load() {
+	if _, known := a.refused.Load(s); known || s.isProbe() {
 		return
 	}
 	if _, known := a.refused.LoadOrStore(s, nil); !known {

@@ -170,6 +170,29 @@ func TestPacketPathDoesNotAllocate(t *testing.T) {
 	})
 }
 
+// All clients of a member send a HELLO soon after it is cut off. Repeated packets of one client would not show a table that grows.
+func TestSteppingBackDoesNotAllocateForEachClient(t *testing.T) {
+	const clients, runs = 1000, 4
+	b := newBench(t)
+	b.w.around = &surroundings{stepsBack: true}
+	sessions := make([]session, clients*(runs+1)) // AllocsPerRun warms up with one more run
+	used := 0
+	allocations := testing.AllocsPerRun(runs, func() {
+		for range clients {
+			s := &sessions[used]
+			used++
+			s.id.Address = vl1.Address(used)
+			b.w.steerByLatency(s, &s.first, 1, vl1.OKHello{Clock: uint64(b.w.now)})
+		}
+	})
+	if !sessions[0].marks.has(markSlowed) {
+		t.Fatal("the member has not stepped back")
+	}
+	if allocations != 0 {
+		t.Errorf("%v allocations for %d clients", allocations, clients)
+	}
+}
+
 // close restricts the root to the devices of one network. The network has the benchmark's devices and some more.
 func (b *bench) close(tb testing.TB, more int) {
 	tb.Helper()

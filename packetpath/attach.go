@@ -87,7 +87,7 @@ func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin)
 		at.sentTo.Store(uint32(h.SentTo.Port()))
 	}
 	probe := !h.HasPlanet && h.Protocol >= probeProtocol
-	s.probe.Store(probe)
+	s.marks.set(markIsProbe, probe)
 	s.request.Store(p.ID())
 
 	ok := w.okHello(h.Protocol, h.Clock, from.addr)
@@ -200,7 +200,7 @@ func (w *worker) report(state *fsm.State) vl1.RootReport {
 
 // observe reports to the proposer where the peer is. The proposer drops what is in the log already.
 func (w *worker) observe(s *session, at *path) {
-	if s.probe.Load() || s.marks.has(markAssumed) || w.isRoot(s.id) {
+	if s.isProbe() || s.marks.has(markAssumed) || w.isRoot(s.id) {
 		return
 	}
 	s.observed.set(w.now)

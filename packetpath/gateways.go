@@ -93,7 +93,7 @@ func (r *Root) HeardLately(n int) (devices []vl1.Address) {
 	for shard := 0; shard < sessionShards && len(devices) < n && seen < rollScan; shard++ {
 		r.sessions.each(shard, func(s *session) {
 			seen++
-			if len(devices) < n && now-s.heard.Load() < rollFresh && !s.probe.Load() {
+			if len(devices) < n && now-s.heard.Load() < rollFresh && !s.isProbe() {
 				devices = append(devices, s.id.Address)
 			}
 		})

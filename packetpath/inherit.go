@@ -147,7 +147,7 @@ func (e *exporter) session(s *session) {
 	b := append(s.id.AppendBinary(e.body[:0]), s.key[:]...)
 	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.version.Load()), s.planet.Load())
 	b = binary.BigEndian.AppendUint64(appendTimes(b, &s.heard), uint64(s.observed.ms()))
-	b = append(b, byte(index(s.probe.Load())))
+	b = append(b, byte(index(s.isProbe())))
 	b = append(b, make([]byte, unusedHandoffBytes)...)
 	count := len(b)
 	b = append(b, 0)
@@ -301,7 +301,7 @@ func (d *importer) session() *session {
 	s.planet.Store(d.number(8))
 	s.heard.Store(d.time())
 	s.observed.set(d.time())
-	s.probe.Store(d.number(1) != 0)
+	s.marks.set(markIsProbe, d.number(1) != 0)
 	d.take(unusedHandoffBytes)
 	for range d.number(1) {
 		s.partnersOrNew().add(vl1.Address(d.number(vl1.AddressLen)))

@@ -1,10 +1,6 @@
 package packetpath
 
-import (
-	"sync"
-
-	"github.com/rootd/rootd/transport/vl1"
-)
+import "github.com/rootd/rootd/transport/vl1"
 
 // A member that steps back (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
 // until another such answer changes it. If the member did not correct it later, the client could prefer the next member that steps back.
@@ -26,48 +22,18 @@ const (
 	clockRounding = 2
 )
 
-// clockSample is the clock of a client in a HELLO.
-type clockSample struct {
-	clock     uint64
-	arrivedMs int64
+// sampleClock stores the clock of a client from a HELLO.
+// The offset is stored first and loaded last. So a concurrent estimate never takes an offset for newer than it is.
+func (s *session) sampleClock(clock uint64, now int64) {
+	s.clockOffset.Store(clock - uint64(now))
+	s.clockSampled.set(now)
 }
 
-// estimate returns a time that the client's clock has certainly reached. ok is false if the sample is too old.
-func (c clockSample) estimate(now int64) (clock uint64, ok bool) {
-	age := max(0, now-c.arrivedMs)
-	return c.clock + uint64(age-age/driftDivisor) - clockRounding, age <= estimateFor
-}
-
-// clockSamples holds a sample for each session that has markSlowed. Few sessions ever need one, so it is not one of their fields.
-// Any goroutine may use it.
-type clockSamples struct {
-	mu  sync.Mutex // guards all
-	all map[vl1.Address]clockSample
-}
-
-func (c *clockSamples) set(peer vl1.Address, sample clockSample) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.all == nil {
-		c.all = map[vl1.Address]clockSample{}
-	}
-	c.all[peer] = sample
-}
-
-func (c *clockSamples) estimate(peer vl1.Address, now int64) (clock uint64, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	sample, ok := c.all[peer]
-	if !ok {
-		return 0, false
-	}
-	return sample.estimate(now)
-}
-
-func (c *clockSamples) forget(peer vl1.Address) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.all, peer)
+// estimateClock returns a time that the client's clock has certainly reached. ok is false if there is no recent sample.
+func (s *session) estimateClock(now int64) (clock uint64, ok bool) {
+	age := max(0, s.clockSampled.since(now))
+	margin := age/driftDivisor + clockRounding
+	return uint64(now-margin) + s.clockOffset.Load(), age <= estimateFor
 }
 
 // steerByLatency follows the answer to a HELLO. A client that was told a long round trip must not leave for a root that it cannot reach
@@ -75,9 +41,9 @@ func (c *clockSamples) forget(peer vl1.Address) {
 func (w *worker) steerByLatency(s *session, at *path, helloID uint64, ok vl1.OKHello) {
 	switch {
 	case w.around.stepsBack:
+		s.sampleClock(ok.Clock+stepBackBy, w.now)
 		s.marks.set(markSlowed, true)
 		s.marks.set(markCorrected, false)
-		w.root.clientClocks.set(s.id.Address, clockSample{clock: ok.Clock + stepBackBy, arrivedMs: w.now})
 		if at.confirmed.Load() && s.settled() && w.testsPaths() {
 			w.request(request{kind: kindKnock, s: s, at: at})
 		}
@@ -94,7 +60,7 @@ func (w *worker) correctAtEcho(s *session, at *path, echoID uint64) {
 	if !awaitsCorrection || w.around.stepsBack || at == nil || !at.confirmed.Load() || !s.settled() {
 		return
 	}
-	if clock, ok := w.root.clientClocks.estimate(s.id.Address, w.now); ok {
+	if clock, ok := s.estimateClock(w.now); ok {
 		answer := w.okHello(s.protocol(), clock, at.addr)
 		w.sendCorrection(s, at, echoID, &answer)
 	}
@@ -107,9 +73,8 @@ func (w *worker) sendCorrection(s *session, at *path, requestID uint64, ok *vl1.
 }
 
 // forgetCorrection ends the correction of the round trip. It waits for a visit, because each socket of the client needs it.
-func (w *worker) forgetCorrection(s *session) {
+func (s *session) forgetCorrection() {
 	if s.marks.has(markCorrected) {
 		s.marks.set(markSlowed|markCorrected, false)
-		w.root.clientClocks.forget(s.id.Address)
 	}
 }

@@ -78,6 +78,7 @@ func TestEchoCorrectsTheLatencyThatAMemberHasClaimed(t *testing.T) {
 	}{
 		{name: "at once", isCorrected: true},
 		{name: "with a wrong clock", ahead: -1000 * time.Hour, isCorrected: true},
+		{name: "with a clock that is far ahead", ahead: 1_000_000 * time.Hour, isCorrected: true},
 		{name: "with a slow clock", pause: 200 * time.Second, drift: -100 * time.Millisecond, isCorrected: true},
 		{name: "when the clock is no longer known", pause: 250 * time.Second},
 		{name: "while the member is cut off", staysCutOff: true},

@@ -245,8 +245,7 @@ func (s *pairSet) find(tag uint32, now, interval int64) (slot int, word uint64, 
 // replayWindow remembers the last 64 packet IDs of one peer. It is not safe for concurrent use. The zero value is empty, and grows to at
 // most 256 bytes.
 type replayWindow struct {
-	marks []uint32 // 32 bits of each ID's hash: one packet in 67 million is mistaken for a replay
-	next  uint8    // index of the oldest mark, once there are 64
+	marks []uint32 // 32 bits of each ID's hash, oldest first: one packet in 67 million is mistaken for a replay
 }
 
 const replayMarks = 64
@@ -261,7 +260,7 @@ func (r *replayWindow) Seen(id uint64) bool {
 		r.marks = append(r.marks, mark)
 		return false
 	}
-	r.marks[r.next] = mark
-	r.next = (r.next + 1) % replayMarks
+	copy(r.marks, r.marks[1:]) // a session has no room for the index of a ring buffer
+	r.marks[replayMarks-1] = mark
 	return false
 }

@@ -194,7 +194,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 		book.clientSeenMs = w.now
 	}
 	w.recordIfOwn(s)
-	w.forgetCorrection(s)
+	s.forgetCorrection()
 	w.finishSweep(book.roams, s)
 	w.watchPulse(&book.checks, s)
 	w.keepWarm(s)
@@ -212,7 +212,6 @@ func (w *worker) visit(s *session, book *rttBook) {
 func (w *worker) endSession(s *session) {
 	w.root.sessions.remove(s)
 	w.root.access.forget(s)
-	w.root.clientClocks.forget(s.id.Address)
 	w.revoke(s.id.Address)
 }
 

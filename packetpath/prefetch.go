@@ -69,7 +69,7 @@ func (w *worker) prefetch(batch []udp.Message) {
 		if a.local[i] {
 			lines.Add(unsafe.Pointer(&s.id.Key))
 			lines.Add(unsafe.Pointer(&s.key))
-			lines.Add(unsafe.Pointer(&s.probe))
+			lines.Add(unsafe.Pointer(&s.marks))
 			lines.Add(unsafe.Pointer(&s.hellos))
 			lines.Add(unsafe.Pointer(&s.leaving))
 			lines.Add(unsafe.Pointer(&s.considered))

@@ -47,7 +47,7 @@ func (w *worker) handlePulse(s *session, at *path, root vl1.Address) (handled bo
 		return hasPlanet && len(world.Roots) > 1
 	}
 	w.notePulse(s, at, since)
-	if !at.confirmed.Load() || s.probe.Load() {
+	if !at.confirmed.Load() || s.isProbe() {
 		return false
 	}
 	// The version and the planet of a client are unknown for minutes after a restart. But it has encrypted this packet for this root.
@@ -70,7 +70,7 @@ func (w *worker) notePulse(s *session, at *path, since int64) {
 	s.pulsed.Store(uint32(w.now))
 	s.marks.set(markPulseV6, v6)
 	s.marks.set(markBrisk, since < slowPulse-samePulse || since > slowPulse+samePulse)
-	if at.confirmed.Load() && s.settled() && !s.probe.Load() && !w.attachedHere(s, v6) {
+	if at.confirmed.Load() && s.settled() && !s.isProbe() && !w.attachedHere(s, v6) {
 		w.steerLater(s, at, true)
 	}
 }

@@ -66,7 +66,7 @@ func newRoamBook() *roamBook {
 
 // noticeRoam checks a path that was just confirmed. before is the path of the same family that relays used until now, or nil.
 func (w *worker) noticeRoam(s *session, at, before *path) {
-	if at.tcp || s.probe.Load() || w.isRoot(s.id) {
+	if at.tcp || s.isProbe() || w.isRoot(s.id) {
 		return
 	}
 	r := roam{s: s, at: at, before: before, mainBefore: s.main[family(at.addr.Addr())].Load()}

@@ -138,8 +138,6 @@ type Root struct {
 	samples chan rttSample   // to the handoff manager
 	rows    chan measuredRow // to the maintenance loop
 
-	clientClocks clockSamples // see latency.go
-
 	assembling sync.Mutex // guards assembler
 	assembler  *vl1.Assembler
 }

@@ -79,12 +79,14 @@ type session struct {
 	main [2]atomic.Pointer[path]
 	key  vl1.Key
 
-	probe    atomic.Bool // not a client: see probeProtocol
 	marks    marks
 	observed stamp         // last report to the proposer
 	pulsed   atomic.Uint32 // low bits of the ms of its last pulse
 	worlds   stamp         // last time that a world was sent
 	greeted  stamp         // its last HELLO that no redirect or knock has caused, here or at its former member (restart.go)
+
+	clockSampled stamp         // last time that clockOffset was stored
+	clockOffset  atomic.Uint64 // ms, its clock minus that of this member, modulo 2^64; valid with markSlowed (latency.go)
 
 	request atomic.Uint64 // packet ID of its last request; 0: used for a planet, see updatePlanet
 	nudged  stamp         // last time that it was made to send a request
@@ -138,6 +140,7 @@ const (
 	markUnrecorded                  // the log did not have it at the last check
 	markSentTwice                   // the redirect of its last handoff was repeated
 	markWaits                       // the handoff manager polls it
+	markIsProbe                     // it is not a client: see probeProtocol
 
 	// marksAlsoAt are the members from which this one has taken it without a handoff. It may still have a path to them.
 	marksAlsoAt mark = 0xffff << 16
@@ -196,6 +199,8 @@ func (s *session) bestFor(a netip.Addr) *atomic.Pointer[path] { return s.family(
 
 // shown reports whether the peer got credentials of the root a moment ago.
 func (s *session) shown(now int64) bool { return uint32(now)-s.told.Load() < showEvery }
+
+func (s *session) isProbe() bool { return s.marks.has(markIsProbe) }
 
 func (s *session) protocol() byte { return byte(s.version.Load() >> 32) }
 

@@ -129,7 +129,7 @@ func (w *worker) passOwedReset(s *session) {
 
 // isClient reports whether a peer is a device that may use this root.
 func (w *worker) isClient(s *session) bool {
-	return !s.probe.Load() && !w.isRoot(s.id) && !w.root.isUpstreamRoot(s.id.Address) && !w.refuses(s.id.Address)
+	return !s.isProbe() && !w.isRoot(s.id) && !w.root.isUpstreamRoot(s.id.Address) && !w.refuses(s.id.Address)
 }
 
 // reclaim attaches a peer again that the log has at an earlier epoch of this member, if the peer still answers here. The

@@ -175,7 +175,7 @@ func (x Wire) UsesRoot(a vl1.Address) bool {
 		return true
 	}
 	if s := r.sessions.get(a); s != nil {
-		namesNoPlanet := s.probe.Load() || s.protocol() != 0 && s.protocol() < probeProtocol
+		namesNoPlanet := s.isProbe() || s.protocol() != 0 && s.protocol() < probeProtocol
 		return s.planet.Load() != 0 || namesNoPlanet || len(r.moons) > 0
 	}
 	var words table.Words

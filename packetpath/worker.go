@@ -468,7 +468,7 @@ func (w *worker) followNewPath(s *session, at *path, verb vl1.Verb) {
 	}
 	w.root.noteChange(s)
 	w.challenge(s, at)
-	if !isRoot && !s.probe.Load() { // these come every few seconds, and would keep the handoff manager awake
+	if !isRoot && !s.isProbe() { // these come every few seconds, and would keep the handoff manager awake
 		w.await(s) // another member may have sent the peer here: clients before 1.2.6 arrive with an ECHO
 	}
 }
