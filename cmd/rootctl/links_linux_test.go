@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +21,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/transport/wait"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // serviceUser is the ID of an account without a name, which owns the data directory.
@@ -190,10 +189,10 @@ func (s *site) serve() (served bool) {
 	m.DataDir = s.data
 	s.check(m.Start())
 	defer m.Stop(time.Minute)
-	ctx, cancel := context.WithTimeout(s.Ctx, 20*time.Second)
-	defer cancel()
-	isReady := func() bool { return s.rootctlWith("network create shop").Run() == nil }
-	wait.Until(ctx, 20*time.Millisecond, func() bool { served = isReady(); return served || !m.Running() })
+	testenv.Waiter{Limit: 20 * time.Second, Pause: 20 * time.Millisecond}.Poll(func() bool {
+		served = s.rootctlWith("network create shop").Run() == nil
+		return served || !m.Running()
+	})
 	return served
 }
 

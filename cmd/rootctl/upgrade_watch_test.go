@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
@@ -50,9 +50,7 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 	for i, m := range members {
 		name, at := m.Args[1], m.UDP.String()
 		// The first answer waits for identity validation, which has a low priority.
-		first, done := context.WithTimeout(ctx, time.Minute)
-		wait.Until(first, watchEvery, func() bool { return w.hello(ids[i%len(ids)], at) == nil })
-		done()
+		testenv.Waiter{Limit: time.Minute, Pause: watchEvery}.Poll(func() bool { return w.hello(ids[i%len(ids)], at) == nil })
 		wg.Go(func() { w.look(ctx, ids[i%len(ids)], name, at) })
 	}
 	var once sync.Once

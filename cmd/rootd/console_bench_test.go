@@ -20,11 +20,11 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // BenchmarkConsole measures the pages of a member with many devices in one network, and ten times as many peers:
@@ -59,11 +59,7 @@ func benchmarkPages(b *testing.B, peers, devices int) {
 		<-served
 		_ = m.close()
 	}()
-	for m.cluster.Epoch() == 0 {
-		if !wait.For(ctx, 10*time.Millisecond) {
-			b.Fatal("the member has not started")
-		}
-	}
+	testenv.Eventually(b, "the member starts", func() bool { return m.cluster.Epoch() != 0 })
 	propose := func(c fsm.Command) {
 		if _, err := m.cluster.Propose(ctx, c); err != nil {
 			b.Fatal(err)

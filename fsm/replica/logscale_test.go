@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // TestLogThroughput measures the commit rate of a cluster of three. It alternates with a cluster that keeps its log in memory. Run it with
@@ -87,13 +88,12 @@ func TestLaggardOnASlowLine(t *testing.T) {
 	lab.beats.take()
 	began = time.Now()
 	last.run(t)
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for end := time.Now().Add(2 * time.Minute); last.fsm.Hash() != lab.leader.fsm.Hash(); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("it is at entry %d of %d", last.fsm.View().State().Index, lab.leader.fsm.View().State().Index)
+	testenv.Waiter{Limit: 2 * time.Minute, Pause: time.Second}.NoError(t, func() error {
+		if last.fsm.Hash() != lab.leader.fsm.Hash() {
+			return fmt.Errorf("it is at entry %d of %d", last.fsm.View().State().Index, lab.leader.fsm.View().State().Index)
 		}
-	}
+		return nil
+	})
 	trip, gap := lab.beats.take()
 	t.Logf("caught up after %v; heartbeats took %v at most, and came every %v", time.Since(began), trip, gap)
 }

@@ -22,6 +22,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // roleEnv makes the test binary act as a child process instead of running tests.
@@ -302,18 +303,9 @@ func TestMemberLives(t *testing.T) {
 // gone waits until the process no longer exists or is a zombie.
 func gone(t *testing.T, pid int) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for ctx := deadline(t); ; {
+	testenv.Waiter{Limit: 20 * time.Second, Pause: 5 * time.Millisecond}.Until(t, fmt.Sprintf("process %d ends", pid), func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		_, rest, _ := bytes.Cut(stat, []byte(") "))
-		if os.IsNotExist(err) && syscall.Kill(pid, 0) == syscall.ESRCH || bytes.HasPrefix(rest, []byte("Z")) {
-			return
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("process %d is still there", pid)
-		}
-	}
+		return os.IsNotExist(err) && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) || bytes.HasPrefix(rest, []byte("Z"))
+	})
 }

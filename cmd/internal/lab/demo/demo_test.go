@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 // screen collects the output of a demo. It is safe for concurrent use.
@@ -91,15 +93,12 @@ func TestDemo(t *testing.T) {
 
 func waitFor(t *testing.T, s *screen, text string) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for timeout := time.After(patience); !strings.Contains(s.String(), text); {
-		select {
-		case <-tick.C:
-		case <-timeout:
-			t.Fatalf("waited in vain for %q in:\n%s", text, s)
+	testenv.Waiter{Limit: patience, Pause: 20 * time.Millisecond}.NoError(t, func() error {
+		if shown := s.String(); !strings.Contains(shown, text) {
+			return fmt.Errorf("%q is not in:\n%s", text, shown)
 		}
-	}
+		return nil
+	})
 }
 
 func TestArguments(t *testing.T) {

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/rig"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -100,18 +102,16 @@ func TestCluster(t *testing.T) {
 func (f *fleet) waitStatus(at int, name, want string) {
 	f.Helper()
 	ctx := deadline(f.T)
-	for tick := time.NewTicker(200 * time.Millisecond); ; {
+	testenv.Waiter{Limit: waitLimit, Pause: 200 * time.Millisecond}.NoError(f, func() error {
 		all, err := f.Admin(at).Members(ctx)
-		if err == nil && slices.ContainsFunc(all.Members, func(o admin.Member) bool { return o.Name == name && o.Status == want }) {
-			tick.Stop()
-			return
+		if err != nil {
+			return fmt.Errorf("ask whether %s is %s: %w", name, want, err)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			f.Fatalf("%s is not %s: %+v, %v", name, want, all, err)
+		if !slices.ContainsFunc(all.Members, func(o admin.Member) bool { return o.Name == name && o.Status == want }) {
+			return fmt.Errorf("%s is not %s: %+v", name, want, all)
 		}
-	}
+		return nil
+	})
 }
 
 func (f *fleet) metrics(i int) string {

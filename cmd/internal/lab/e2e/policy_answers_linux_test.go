@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	model "github.com/rootd/rootd/transport/vl2/policy/policytest"
 	"github.com/rootd/rootd/transport/wait"
@@ -69,9 +70,7 @@ func (l *policyLab) previewGains(n *admin.Network, text string) bool {
 // compareWhy asks again while the answer is that it does not know, as on a busy machine.
 func (l *policyLab) compareWhy(q *admin.WhyQuery, wantOpen bool) {
 	var d *admin.Diagnosis
-	ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
-	defer cancel()
-	wait.Until(ctx, time.Second, func() bool {
+	testenv.Waiter{Limit: 30 * time.Second, Pause: time.Second}.Poll(func() bool {
 		var err error
 		d, err = l.api.Why(l.Context(), q)
 		l.must(err)

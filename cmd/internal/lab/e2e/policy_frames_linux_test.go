@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"encoding/binary"
 	"math/rand/v2"
 	"net"
@@ -14,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/scripts/testenv"
 	model "github.com/rootd/rootd/transport/vl2/policy/policytest"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // frameTap writes and reads frames on the virtual interface of a real client.
@@ -65,10 +64,8 @@ func (t *frameTap) lacks(frame []byte) bool {
 	return !arrived
 }
 
-func (t *frameTap) await(ctx context.Context, frame []byte) bool {
-	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
-	defer cancel()
-	return wait.Until(ctx, 20*time.Millisecond, func() bool { return !t.lacks(frame) })
+func (t *frameTap) await(frame []byte) bool {
+	return testenv.Waiter{Limit: 500 * time.Millisecond, Pause: 20 * time.Millisecond}.Poll(func() bool { return !t.lacks(frame) })
 }
 
 // frame returns a frame that ends with a random number.

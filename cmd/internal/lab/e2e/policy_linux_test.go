@@ -135,15 +135,14 @@ func (l *policyLab) askWhy(addresses []string) {
 		{"pc0", "pc1", `(?s)pc0 reach pc1 on tcp/22.*all is well`}, {"pc1", "pc0", "no sentence lets pc1 reach pc0 on tcp/22"},
 	} {
 		var output []byte
-		ctx, cancel := context.WithTimeout(l.Context(), 30*time.Second)
-		if !wait.Until(ctx, time.Second, func() bool {
+		isPrinted := testenv.Waiter{Limit: 30 * time.Second, Pause: time.Second}.Poll(func() bool {
 			args := []string{"network", "why", "lab", tc.from, tc.to, "tcp/22", "--data-dir", l.data}
 			output, _ = exec.CommandContext(l.Context(), l.rootctl, args...).CombinedOutput() // it fails if it finds a cause
 			return regexp.MustCompile(tc.want).Match(output)
-		}) {
+		})
+		if !isPrinted {
 			l.Errorf("why from %s to %s does not print %q:\n%s", tc.from, tc.to, tc.want, output)
 		}
-		cancel()
 	}
 }
 
@@ -354,7 +353,7 @@ func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
 			for rounds := 0; ctx.Err() == nil && (rounds < 2 || slices.ContainsFunc(due, receiver.lacks)); {
 				last := sender.frame(receiver, marker)
 				sender.send(append(slices.Clip(frames), last))
-				if receiver.await(ctx, last) {
+				if receiver.await(last) {
 					rounds++
 				}
 			}

@@ -2,7 +2,6 @@ package e2e_test
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -55,15 +55,14 @@ func (b binaries) pushPolicy(t *testing.T, count int) {
 		t.Fatal(err)
 	}
 	answered := time.Since(began)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
 	sent, last := 0, began
-	if !wait.Until(ctx, 100*time.Millisecond, func() bool {
+	isSentToAll := testenv.Waiter{Limit: time.Minute, Pause: 100 * time.Millisecond}.Poll(func() bool {
 		if now := int(gauge(t, m, pushes) - before); now != sent {
 			sent, last = now, time.Now()
 		}
 		return sent >= count
-	}) {
+	})
+	if !isSentToAll {
 		t.Fatalf("%d of %d devices were sent the policy, the last after %v; %v pushes with the repetitions",
 			sent, count, last.Sub(began), gauge(t, m, `rootd_network_pushes_total{what="configuration"}`))
 	}

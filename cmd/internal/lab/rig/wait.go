@@ -1,26 +1,24 @@
 package rig
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 // Eventually calls try until it succeeds.
 func (c *Cluster) Eventually(what string, try func() error) {
 	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Ctx, patience)
-	defer cancel()
-	for err := try(); err != nil; err = try() {
-		if !wait.For(ctx, 50*time.Millisecond) {
-			c.Fatalf("%s: %v", what, err)
+	testenv.Waiter{Limit: patience, Pause: 50 * time.Millisecond}.NoError(c, func() error {
+		if err := try(); err != nil {
+			return fmt.Errorf("%s: %w", what, err)
 		}
-	}
+		return nil
+	})
 }
 
 // WaitVoters waits until the cluster has n voters.
