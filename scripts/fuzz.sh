@@ -22,7 +22,7 @@ run_target() {
 }
 
 # Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays
-# a failing input that was found in the last moment. Up to three of a hundred runs end like that, so one repetition is not always enough.
+# a failing input that was found in the last moment. A few of a hundred runs end like that, so one repetition is not always enough.
 fuzz_target() {
   local repetitions=0 most=3
   until run_target "$@"; do
