@@ -52,6 +52,7 @@ type rttBook struct {
 	membersHash      uint64 // see watchMembers
 	membersChangedMs int64
 	clientSeenMs     int64 // last visit of a client
+	drains           bool  // this member
 }
 
 func newRTTBook() *rttBook { return &rttBook{roams: newRoamBook()} }
@@ -119,6 +120,7 @@ func (m *maintenance) runTick() {
 	m.runChecks(&book.checks, book.roams)
 	m.advanceRoams(book.roams)
 	m.watchMembers(book)
+	book.drains = drains(seen, m.root.member)
 	m.keepLane()
 	m.readmit()
 	book.echoes, book.planets, book.standbys = rttPerTick, planetsPerTick, standbyPerTick
@@ -203,6 +205,9 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.askStandby(s, book)
 	w.refreshRoundTrip(s, book)
 	w.updatePlanet(s, book)
+	if book.drains && !s.marks.has(markOwedReset) {
+		s.considered.set(w.now) // a member that stops may not make another visit
+	}
 	w.consider(s)
 	if w.now-book.membersChangedMs < followMembersFor {
 		s.considerSoon(w.now)
