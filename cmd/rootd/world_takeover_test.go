@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -213,6 +215,45 @@ func TestBobTestsThePathsThatHeRelaysOn(t *testing.T) {
 		if f.bob.counted(packetpath.Reopenings) == 0 {
 			f.Error("Bob has not asked the home to open its NAT")
 		}
+	})
+}
+
+// The report of a member may reach the log after that member has become the standby, and has dropped its paths to the client.
+// Bob gets no pulse that would correct the log.
+func TestStandbyFindsAClientThatTheLogGivesIt(t *testing.T) {
+	const clients = 6
+	inFleet(t, 1, []int{0}, []int{1, 1}, clients, func(f *twoRoots) {
+		f.addClients(clients, []string{"1.14"}, 1, func(int) bool { return true })
+		time.Sleep(2 * time.Minute) // the standbys drop the paths from the start of the clients
+		members := map[table.MemberID]*packetpath.Root{}
+		var reports fsm.Changes
+		for _, h := range f.bob.hosts {
+			m := h.running()
+			members[m.cluster.ID()] = m.root
+			for _, g := range f.clients {
+				if rec := g.record(f.bob); rec.V4Member != m.cluster.ID() {
+					reports = append(reports, fsm.Change{
+						Address: rec.Address, Key: rec.Key, V4: rec.V4, Member: m.cluster.ID(), Epoch: m.cluster.Epoch(),
+					})
+				}
+			}
+		}
+		for _, report := range reports {
+			if _, err := f.bob.leader().cluster.Propose(f.Context(), fsm.Changes{report}); err != nil {
+				f.Fatal(err)
+			}
+		}
+
+		allAreReached := func() bool {
+			return !slices.ContainsFunc(f.clients, func(g *simClient) bool {
+				peer, _ := members[g.attached(f.bob)].Peer(g.record(f.bob).Address)
+				return !peer.Reachable
+			})
+		}
+		if allAreReached() {
+			f.Fatal("no client is at a member that has no path to it")
+		}
+		f.until("the member in the log reaches each client", outageLimit, allAreReached)
 	})
 }
 
