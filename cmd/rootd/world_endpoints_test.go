@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/problem"
 )
@@ -67,6 +68,20 @@ func (f *twoRoots) busiestEndpoint(h *host) netip.AddrPort {
 		users[g.route(h.w)]++
 	}
 	return slices.MaxFunc(h.endpoints(), func(a, b netip.AddrPort) int { return users[a] - users[b] })
+}
+
+// closeAllBut blocks the other endpoints of Alice, and waits until the log has the verdicts.
+func (f *twoRoots) closeAllBut(open ...netip.AddrPort) {
+	f.Helper()
+	f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) != nil && !slices.Contains(open, to) })
+	for _, h := range f.hosts {
+		for _, endpoint := range h.endpoints() {
+			f.until("all other endpoints count as closed", time.Minute, func() bool {
+				note := f.leader().cluster.View().State().EndpointNote(h.running().cluster.ID(), endpoint)
+				return slices.Contains(open, endpoint) || note.Verdict == fsm.EndpointClosed
+			})
+		}
+	}
 }
 
 func TestClosedPortIsLeft(t *testing.T) {
@@ -138,19 +153,47 @@ func TestClosedPortIsLeftWhileAllOthersWait(t *testing.T) {
 	withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
 		last := f.busiest()
 		at := f.busiestEndpoint(last)
-		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) != nil && to != at })
-		for _, h := range f.hosts {
-			for _, endpoint := range h.endpoints() {
-				f.until("all other endpoints count as closed", time.Minute, func() bool {
-					note := f.leader().cluster.View().State().EndpointNote(h.running().cluster.ID(), endpoint)
-					return endpoint == at || note.Verdict == fsm.EndpointClosed
-				})
-			}
-		}
+		f.closeAllBut(at)
 
 		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) == last })
 		f.untilLeft(f.world, at, 9*time.Second)
 	})
+}
+
+// Members whose endpoints wait to count as open take the clients of the last open member, if that one leaves.
+func TestLeavingMemberDrainsWhileAllOthersWait(t *testing.T) {
+	for name, leave := range map[string]func(*twoRoots, *host){
+		"stop": func(_ *twoRoots, h *host) { h.stop() },
+		"removal": func(f *twoRoots, h *host) {
+			if _, err := f.leader().cluster.RemoveMember(f.Context(), h.name, admin.RemoveOptions{Force: true}); err != nil {
+				f.Fatal(err)
+			}
+			h.kill()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
+				last := f.followers()[0]
+				at := f.busiestEndpoint(last)
+				f.closeAllBut(last.endpoints()...)
+				time.Sleep(time.Minute) // after a failover, clients refuse redirects for a while
+				uses := func(g *simClient) bool { return g.route(f.world) == at }
+				if !slices.ContainsFunc(f.clients, uses) {
+					t.Fatal("the member has no clients")
+				}
+
+				f.setFirewall(nil)
+				root := last.running().root
+				leave(f, last)
+				if root.Stats().Counters[packetpath.HandoffsConfirmed] == 0 {
+					t.Error("the member has handed off no client")
+				}
+				if slices.ContainsFunc(f.clients, uses) {
+					t.Error("a client still uses the member that has left")
+				}
+			})
+		})
+	}
 }
 
 func TestClientsOutweighProbes(t *testing.T) {

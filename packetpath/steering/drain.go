@@ -94,11 +94,28 @@ func openTo(state *fsm.State, from table.MemberID) (names []string) {
 	for i := range state.Members {
 		m := &state.Members[i]
 		reached := m.Planet4 != 0 && !state.ClosedIn(m, false) || m.Planet6 != 0 && !state.ClosedIn(m, true)
-		if m.ID != from && state.StatusOf(m.ID) == fsm.StatusUp && !m.Draining() && reached {
+		if m.ID != from && isInService(state, m) && reached {
 			names = append(names, m.Name)
 		}
 	}
 	return names
+}
+
+// hasSuccessor reports whether another member could take the peers of one that leaves in any case. Unlike openTo, it also counts members
+// with closed endpoints: they take peers once the last open member drains, and their endpoints may work again.
+func hasSuccessor(state *fsm.State, leaving table.MemberID) bool {
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID != leaving && isInService(state, m) {
+			return true
+		}
+	}
+	return false
+}
+
+// isInService reports whether a member is up, published in the planet and not draining.
+func isInService(state *fsm.State, m *fsm.Member) bool {
+	isPublished := m.Planet4 != 0 || m.Planet6 != 0
+	return isPublished && state.StatusOf(m.ID) == fsm.StatusUp && !m.Draining()
 }
 
 func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admin.DrainOptions) (*admin.Drain, error) {
@@ -147,7 +164,7 @@ const removalDrain = 15 * time.Second
 // drainBeforeRemoval hands off the peers of a running member. undo lets it serve again, if the removal fails.
 func (s *Steering) drainBeforeRemoval(ctx context.Context, m *fsm.Member) (undo func()) {
 	undo = func() {}
-	if s.active(ctx, m) <= 0 || len(openTo(s.cluster.View().State(), m.ID)) == 0 {
+	if s.active(ctx, m) <= 0 || !hasSuccessor(s.cluster.View().State(), m.ID) {
 		return undo
 	}
 	draining, cancel := context.WithTimeout(ctx, removalDrain)
@@ -175,7 +192,7 @@ func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 	id, state := s.cluster.ID(), s.cluster.View().State()
 	self, ok := state.Member(id)
 	before := s.root.Staying()
-	if limit == 0 || !ok || before == 0 || len(openTo(state, id)) == 0 {
+	if limit == 0 || !ok || before == 0 || !hasSuccessor(state, id) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -196,7 +213,7 @@ func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 		}
 		select {
 		case <-tick.C:
-			if len(openTo(s.cluster.View().State(), id)) > 0 {
+			if hasSuccessor(s.cluster.View().State(), id) {
 				continue
 			}
 		case <-ctx.Done():
