@@ -236,7 +236,7 @@ func TestExitNodeNeverLeaks(t *testing.T) {
 func (o *office) pingPrinter(every time.Duration) (end func() (sent int)) {
 	users := []*container{o.laptop, o.tablet}
 	for _, c := range users {
-		c.must("rm -f /run/ping; ping -n -i %f %s >/run/ping 2>&1 & echo $! >/run/ping.pid", every.Seconds(), printerIP)
+		c.must("rm -f /run/ping; ping -D -n -i %f %s >/run/ping 2>&1 & echo $! >/run/ping.pid", every.Seconds(), printerIP)
 		c.until("grep -q 'bytes from' /run/ping")
 	}
 	return func() (sent int) {
@@ -249,6 +249,7 @@ func (o *office) pingPrinter(every time.Duration) (end func() (sent int)) {
 			var last, answered int
 			if _, err := fmt.Sscan(c.must("%s", lastAndCount), &last, &answered); err != nil || answered != last {
 				o.Errorf("%d of %d pings have an answer (%v)", answered, last, err)
+				o.Logf("the answers of %s", c.must("cat /run/name /run/ping"))
 			}
 			sent += last
 		}
@@ -261,6 +262,7 @@ func (o *office) awaitGateway(gateway *container) {
 	for _, c := range []*container{o.laptop, o.tablet} {
 		c.until("%s", o.sendsTo(printerIP, gateway))
 	}
+	o.Logf("[%.3f] both devices use the gateway %s", float64(time.Now().UnixMilli())/1000, gateway.address) // the time as ping prints it
 }
 
 // TestGatewayPlannedSwitch: no packet is lost when an operator prefers another gateway, or takes one out of its route.
