@@ -322,18 +322,10 @@ func TestCutOffMemberSwitchesNobody(t *testing.T) {
 	inOffice(t, 3, func(o *office) {
 		member := o.pi1.at
 		deaf := func(from, to netip.Addr) bool { return from == member.v4 || to == member.v4 }
-		cut := func(isCut bool) {
-			for _, other := range o.hosts {
-				if other != member {
-					o.cut(member, other, isCut)
-					o.cut(other, member, isCut)
-				}
-			}
-		}
 		heal := func(when string) {
 			time.Sleep(time.Minute)
 			o.dropAlso(func(_, _ netip.Addr) bool { return false })
-			cut(false)
+			o.isolate(member, false)
 			o.settle()
 			time.Sleep(2 * time.Minute)
 			o.wantSwitches(when, 0)
@@ -343,12 +335,40 @@ func TestCutOffMemberSwitchesNobody(t *testing.T) {
 		}
 		o.dropAlso(deaf)
 		heal("cut off from its devices")
-		cut(true)
+		o.isolate(member, true)
 		heal("cut off from the other members")
-		cut(true)
+		o.isolate(member, true)
 		o.dropAlso(deaf)
 		heal("cut off from all")
 	})
+}
+
+// TestReturningMemberSwitchesNobody: a member that was cut off has a majority again one second before it reaches the gateway and the
+// member that has taken the gateway.
+func TestReturningMemberSwitchesNobody(t *testing.T) {
+	long(t)
+	for name, reachedFirst := range map[string]int{"m2 first": 1, "m3 first": 2} { // either may have taken the gateway
+		t.Run(name, func(t *testing.T) {
+			inOffice(t, 3, func(o *office) {
+				member := o.pi1.at
+				o.isolate(member, true)
+				o.dropAlso(func(from, to netip.Addr) bool { return from == member.v4 || to == member.v4 })
+				time.Sleep(time.Minute)
+
+				o.cut(member, o.hosts[reachedFirst], false)
+				o.cut(o.hosts[reachedFirst], member, false)
+				time.Sleep(time.Second)
+				o.isolate(member, false)
+				o.dropAlso(func(_, _ netip.Addr) bool { return false })
+				o.settle()
+				time.Sleep(10 * time.Second)
+				o.wantSwitches("after the member has returned", 0)
+
+				o.plug(o.pi1, false) // a real failure still counts
+				o.await(o.pi2, 5*time.Second)
+			})
+		})
+	}
 }
 
 func TestLoneMemberLosesItsUplink(t *testing.T) {

@@ -25,6 +25,10 @@ const (
 
 	heardWithin     = probeAfter + missedProbes*probeRound/2
 	presentedWithin = missedCalls * callEvery
+
+	// reprobeWithin is the time in which a member that was cut off probes each gateway again. Until then, its own outage may be the cause
+	// of a suspicion. Its connections return one by one, so the first majority may lack the member that would refute it.
+	reprobeWithin = callEvery
 )
 
 // transition is a change of the health of a gateway that a member proposes.
@@ -91,7 +95,8 @@ func (mon *Monitor) confirmAndLog(ctx context.Context, proposed <-chan []transit
 	}
 }
 
-// refuted asks all members that are up, and returns the gateways that one of them has heard. Without an answer from most, it returns all.
+// refuted asks all members that are up, and returns the gateways that one of them has heard. It returns all gateways if this member is
+// cut off from most members, or has just been.
 func (mon *Monitor) refuted(ctx context.Context, transitions []transition) map[Key]bool {
 	if len(transitions) == 0 {
 		return nil
@@ -100,11 +105,15 @@ func (mon *Monitor) refuted(ctx context.Context, transitions []transition) map[K
 	for i := range transitions {
 		question[i] = transitions[i].Key
 	}
+	wasCutOff := time.Since(mon.lastCutOff) < reprobeWithin
 	answers, isMajority := askMembers(ctx, mon.cluster, callGateways, question, mon.report)
+	if !isMajority {
+		mon.lastCutOff = time.Now()
+	}
 	refuted := map[Key]bool{}
 	for i, m := range transitions {
 		refutes := func(answer []report) bool { return i < len(answer) && answer[i].refutes(m.suspicion) }
-		refuted[m.Key] = !isMajority || slices.ContainsFunc(answers, refutes)
+		refuted[m.Key] = !isMajority || wasCutOff || slices.ContainsFunc(answers, refutes)
 	}
 	return refuted
 }

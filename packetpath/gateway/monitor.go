@@ -92,6 +92,8 @@ type Monitor struct {
 	out     *slog.Logger
 	health  HealthCache
 
+	lastCutOff time.Time // when a question about a suspect last reached no majority; only confirmAndLog uses it
+
 	mu        sync.Mutex                // guards the following
 	devices   Devices                   // nil before Run
 	presented map[Key]time.Time         // when each gateway last presented its certificate here
