@@ -234,6 +234,9 @@ func TestExitNodeNeverLeaks(t *testing.T) {
 
 // pingPrinter makes laptop and tablet ping the printer until the returned function is called. That fails the test if an answer is missing.
 func (o *office) pingPrinter(every time.Duration) (end func() (sent int)) {
+	for _, c := range []*container{o.laptop, o.tablet, o.pi1, o.pi2} {
+		c.must("nft '%s'", restoreTTL)
+	}
 	users := []*container{o.laptop, o.tablet}
 	for _, c := range users {
 		c.must("rm -f /run/ping; ping -D -n -i %f %s >/run/ping 2>&1 & echo $! >/run/ping.pid", every.Seconds(), printerIP)
