@@ -86,15 +86,15 @@ linters:
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only the state machine, replication and snapshot code may import Raft
-          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/rootd/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go", "!**/logtest/*.go"]
+          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/internal/daemon/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go", "!**/logtest/*.go"]
           deny:
             - pkg: github.com/hashicorp/raft
-              desc: only fsm, snapshot (and cmd/rootd, which wires them)
+              desc: only fsm, snapshot (and cmd/internal/daemon, which wires them)
         metrics:
-          files: ["!**/cmd/rootd/**"]
+          files: ["!**/cmd/internal/daemon/**"]
           deny:
             - pkg: github.com/prometheus
-              desc: packages keep plain counters, only cmd/rootd/metrics.go knows Prometheus
+              desc: packages keep plain counters, only cmd/internal/daemon/metrics.go knows Prometheus
     errcheck:
       exclude-functions:
         - (io.Closer).Close

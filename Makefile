@@ -68,7 +68,7 @@ test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 
 # The main jobs with real processes: join, rolling restart, rolling upgrade and rollback, restore. make test does not run them.
 JOB_TESTS    := OneTokenForSeveralMachines|RollingRestart|NextVersion|Restore|ProgramOfAnOlderVersion
-JOB_PACKAGES := ./cmd/internal/lab/e2e ./cmd/rootctl ./cmd/internal/lab/compat
+JOB_PACKAGES := ./cmd/internal/lab/e2e ./cmd/internal/rootctl ./cmd/internal/lab/compat
 
 .PHONY: test-jobs
 test-jobs: ## Run the long tests of the main jobs, with real processes: join, rolling upgrade, restore
@@ -87,8 +87,8 @@ test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
 
 # If a package is named on its command line, Go holds the output back until all its tests have ended.
 .PHONY: test-package
-test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/rootd [TIMEOUT=40m] [PARALLEL=4]
-	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/rootd)) && $(TEST_ALL)
+test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/internal/daemon [TIMEOUT=40m] [PARALLEL=4]
+	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/internal/daemon)) && $(TEST_ALL)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones
@@ -143,26 +143,26 @@ api-promise: api ## Promise the exported Go API as it is now, for a release
 
 .PHONY: nearest
 nearest: ## Steer devices in all cities to twelve members in virtual time, then keep calm [DEVICES=5000] [CALM=5m] [DATABASE=no|exact|wrong]
-	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/rootd \
+	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/internal/daemon \
 		-globe.devices $(or $(DEVICES),5000) -globe.calm $(or $(CALM),5m)
 
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
-	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/rootd \
+	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/daemon \
 		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h -world.deliveries 50
 
 .PHONY: damage
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
-	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
+	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
 
 .PHONY: weather
 weather: ## Run two clusters of six through loss, queues and dead links in virtual time, and count their idle bytes [WEATHER=1h] [SEEDS=3] [SEED=1]
-	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/rootd \
+	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/internal/daemon \
 		-world.weather $(or $(WEATHER),1h) -world.seeds $(or $(SEEDS),3) -world.seed $(or $(SEED),1)
 
 .PHONY: disasters
 disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1]
-	@$(TEST) ./cmd/rootd -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)
+	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
@@ -261,19 +261,19 @@ scale-backups: ## Measure backups of many peers and a tenth as many devices, and
 
 .PHONY: kill-restore
 kill-restore: ## Kill backups, restores, recoveries and restores into a running cluster at random moments each, and look at what is left [KILLS=200]
-	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/rootctl ./cmd/internal/lab/e2e -run 'Killed$$' -count 1 -v -timeout 3h
+	@ROOTD_KILLS=$(or $(KILLS),200) $(GO) test ./snapshot/restore ./cmd/internal/rootctl ./cmd/internal/lab/e2e -run 'Killed$$' -count 1 -v -timeout 3h
 
 .PHONY: soak-join
 soak-join: ## Kill rootctl join at random moments of joins to a real cluster, and run it again [KILLS=200]
-	@ROOTD_JOIN_KILLS=$(or $(KILLS),200) $(GO) test ./cmd/rootctl -count=1 -timeout 2h -run TestJoinKilledForReal -v
+	@ROOTD_JOIN_KILLS=$(or $(KILLS),200) $(GO) test ./cmd/internal/rootctl -count=1 -timeout 2h -run TestJoinKilledForReal -v
 
 .PHONY: soak-upgrade
 soak-upgrade: ## Kill a rolling restart of a real cluster at random moments, and resume it [KILLS=50]
-	@ROOTD_UPGRADE_KILLS=$(or $(KILLS),50) $(GO) test ./cmd/rootctl -count=1 -timeout 2h -run TestRollingRestart -v
+	@ROOTD_UPGRADE_KILLS=$(or $(KILLS),50) $(GO) test ./cmd/internal/rootctl -count=1 -timeout 2h -run TestRollingRestart -v
 
 .PHONY: soak-turns
 soak-turns: ## Let real clusters upgrade themselves under clients, with bad versions, and with kills [ROUNDS=10] [KILLS=200]
-	@$(TEST) ./cmd/rootctl -timeout 4h -parallel 1 -v -run 'TestTurns|TestBadProgramsGoBack' \
+	@$(TEST) ./cmd/internal/rootctl -timeout 4h -parallel 1 -v -run 'TestTurns|TestBadProgramsGoBack' \
 		-turns.rounds $(or $(ROUNDS),10) -turns.kills $(or $(KILLS),200) -turns.clients 300 -turns.crash 1m
 
 # $(call build-release,COMMIT) begins a shell command. It builds the commit into $$dir/bin, which goes away when the command ends.
@@ -282,11 +282,11 @@ build-release = dir=$$(mktemp -d); trap 'rm -rf "$$dir"' EXIT; GO=$(GO) scripts/
 .PHONY: upgrade-from
 upgrade-from: ## Run a release beside this version, upgrade and go back: no frame is lost, no state differs [RELEASE=e1fbaa18]
 	@$(call build-release,$(RELEASE)); \
-	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/rootctl ./cmd/internal/lab/e2e -timeout 40m -run 'Release$$' -v
+	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/internal/rootctl ./cmd/internal/lab/e2e -timeout 40m -run 'Release$$' -v
 
 .PHONY: release-data
 release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=e1fbaa18] FILE=x.tar.gz
-	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/rootd/testdata/NAME.tar.gz))
+	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/daemon/testdata/NAME.tar.gz))
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
 		$(TEST) ./cmd/internal/lab/e2e -run TestWriteReleaseData -v
@@ -302,12 +302,12 @@ check-checker: ## Show that make check finds two known faults, in a build that h
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]
-	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/rootd -world.rescues 20
-	@ROOTD_RESCUE_CLIENTS=$(if $(filter file,$(origin CLIENTS)),5000,$(CLIENTS)) ROOTD_RESCUE_ALONE=$(or $(ALONE),10m) $(GO) test ./cmd/rootctl -count=1 -timeout 1h -run TestRescueForReal -v
+	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/internal/daemon -world.rescues 20
+	@ROOTD_RESCUE_CLIENTS=$(if $(filter file,$(origin CLIENTS)),5000,$(CLIENTS)) ROOTD_RESCUE_ALONE=$(or $(ALONE),10m) $(GO) test ./cmd/internal/rootctl -count=1 -timeout 1h -run TestRescueForReal -v
 
 .PHONY: drain
 drain: ## Drain members of a real cluster with clients, and do it wrong
-	@ROOTD_DRAIN=1 $(GO) test ./cmd/rootctl -count=1 -run 'TestDrain$$' -v
+	@ROOTD_DRAIN=1 $(GO) test ./cmd/internal/rootctl -count=1 -run 'TestDrain$$' -v
 
 .PHONY: dist
 dist: ## Build archives, deb and rpm packages and container images into dist/, reproducibly [PLATFORMS="linux/amd64 windows/arm64"]

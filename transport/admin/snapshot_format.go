@@ -11,7 +11,7 @@ import (
 
 const (
 	// maxStateFormat is the newest format of a state that this version reads. Package fsm defines the formats; a test in
-	// cmd/rootctl compares the two.
+	// cmd/internal/rootctl compares the two.
 	maxStateFormat = 7
 
 	// legacyStateFormat is the limit of a [Client] from before the parameter max_format. It never changes. The clients of feature

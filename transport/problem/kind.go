@@ -1,13 +1,13 @@
 // Package problem declares each problem that a member can report to its operator.
 //
-// A member collects one list of problems (cmd/rootd/problems.go). rootctl status, rootctl doctor, the console, webhooks, the metric
+// A member collects one list of problems (cmd/internal/daemon/problems.go). rootctl status, rootctl doctor, the console, webhooks, the metric
 // rootd_problem and the checks of an upgrade are all made from that list. docs/problems.md is generated from the declarations.
 //
 // To add a problem:
 //
 //  1. Declare its [Kind] in the file of its area, such as backups.go.
 //  2. Return [Kind.New] from the method ListProblems of the part that detects it, for as long as the problem lasts.
-//  3. Stage it in cmd/rootd/world_problems_stages_test.go, and run UPDATE_DOCS=1 go test ./cmd/rootd -run ProblemsDocument.
+//  3. Stage it in cmd/internal/daemon/world_problems_stages_test.go, and run UPDATE_DOCS=1 go test ./cmd/internal/daemon -run ProblemsDocument.
 package problem
 
 import (

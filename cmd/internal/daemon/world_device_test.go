@@ -1,0 +1,359 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/wait"
+)
+
+// device is a minimal ZeroTier client in the same city as its member. It sends requests and records the answers. No packet between it
+// and its member is lost, so every missing answer needs an explanation.
+type device struct {
+	w    *world
+	n    int
+	id   *vl1.SecretIdentity
+	key  vl1.Key
+	at   *host
+	root netip.AddrPort
+	addr netip.AddrPort
+	conn udp.Conn
+
+	minor      uint8          // of the version that it reports
+	parts      *vl1.Assembler // guarded by mu
+	hasStandby bool           // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
+
+	unplugged atomic.Bool // it sends nothing
+
+	mu     sync.Mutex // guards the following
+	out    udp.Sender
+	open   map[uint64]question
+	met    map[vl1.Address]netip.AddrPort // endpoints learned from RENDEZVOUS
+	gap    time.Duration                  // longest time between two answers of the root
+	joined *laptop                        // its membership in a virtual network; nil: none
+	system func(vl1.Packet) bool          // is offered each packet first; nil: none
+	last   time.Time                      // time of the root's last answer
+}
+
+// question is a packet that should be answered or relayed.
+type question struct {
+	kind     int
+	from, to int // members
+	at       time.Time
+}
+
+const (
+	askHello = iota
+	askWhois
+	askRelay
+	askPass
+	kinds
+)
+
+func kindName(k int) string {
+	return [...]string{"HELLO", "WHOIS", "relayed here", "relayed to another member"}[k]
+}
+
+func (q *question) promise() string {
+	if q.kind == askPass {
+		return "P5"
+	}
+	return "P4"
+}
+
+func (q *question) String() string {
+	return fmt.Sprintf("%s at m%d, m%d", kindName(q.kind), q.from+1, q.to+1)
+}
+
+// deviceWait is how long a device waits for an answer.
+const deviceWait = 2 * time.Second
+
+// device creates an IPv4 or IPv6 device next to a member.
+func (w *world) device(h *host, v6 bool) *device {
+	w.Helper()
+	n := w.devices
+	w.devices++
+	d := &device{
+		w: w, n: n, at: h, id: identities(w, identityOfDevices+n, 1)[0], open: map[uint64]question{}, met: map[vl1.Address]netip.AddrPort{},
+		minor: 12, parts: vl1.NewAssembler(2, 2),
+		root: h.endpoints()[0], addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(n >> 8), byte(n)}), clientPort),
+	}
+	if v6 {
+		d.root, d.addr = h.endpoints()[1], netip.AddrPortFrom(netip.AddrFrom16([16]byte{0: 0xfd, 1: 1, 14: byte(n >> 8), 15: byte(n)}), clientPort)
+	}
+	var err error
+	if d.key, err = d.id.Agree(&w.identity.Key); err != nil {
+		w.Fatal(err)
+	}
+	w.place(h.city, false, d.addr.Addr())
+	if d.conn, err = w.udp.Listen(d.addr, udp.Options{}); err != nil {
+		w.Fatal(err)
+	}
+	d.out = d.conn.NewSender(1)
+	w.ending.Go(func() { d.listen(d.conn) })
+	w.closers = append(w.closers, func() { _ = d.conn.Close() })
+	return d
+}
+
+func (d *device) listen(conn udp.Conn) {
+	batch := make([]udp.Message, 8)
+	for i := range batch {
+		batch[i].Buf = make([]byte, 2048)
+	}
+	for {
+		n, err := conn.Read(batch)
+		if err != nil {
+			return
+		}
+		for i := range batch[:n] {
+			d.hear(batch[i].Buf[:batch[i].N], batch[i].Addr)
+		}
+	}
+}
+
+// assemble returns the packet that a datagram completes, or nil.
+func (d *device) assemble(b []byte) vl1.Packet {
+	if vl1.IsFragment(b) {
+		return d.parts.Fragment(vl1.Fragment(b), d.addr.Addr(), time.Now().UnixMilli())
+	}
+	p, err := vl1.ParsePacket(b)
+	if err != nil {
+		return nil
+	}
+	if p.Fragmented() {
+		return d.parts.Head(p, d.addr.Addr(), time.Now().UnixMilli())
+	}
+	return p
+}
+
+func (d *device) hear(b []byte, from netip.AddrPort) {
+	rootOf := d.w.root().Address
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.assemble(b)
+	if p == nil {
+		return
+	}
+	if p.Source() != rootOf {
+		d.w.arrived(p.ID())
+		if d.system != nil {
+			d.system(p)
+		}
+		return
+	}
+	id := p.ID()
+	if p = opened(p, &d.key); p == nil || d.system != nil && d.system(p) {
+		return
+	}
+	now := time.Now()
+	switch p.Verb() {
+	case vl1.VerbHello: // a member probes a device that it remembers
+		var h vl1.Hello
+		if vl1.DecodeHello(p, &d.key, &h) == nil {
+			ok := vl1.OKHello{Clock: h.Clock, Protocol: 11, Major: 1, Minor: d.minor, SeenAt: d.root}
+			d.send(vl1.AppendOKHello(d.packet(vl1.VerbOK), id, &ok), vl1.SuiteSalsa)
+		}
+	case vl1.VerbEcho:
+		if !d.hasStandby {
+			from = d.root
+		}
+		d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, p.Payload()))
+	case vl1.VerbRendezvous:
+		if r, err := vl1.DecodeRendezvous(p); err == nil {
+			d.met[r.Peer] = r.Endpoint
+			if d.hasStandby && r.Peer == rootOf {
+				d.sendTo(r.Endpoint, d.packet(vl1.VerbEcho))
+			}
+		}
+	case vl1.VerbNetworkConfig:
+		if d.joined != nil {
+			d.joined.heard(p.Payload(), true)
+			d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, confirmationOf(p.Payload())))
+		}
+	case vl1.VerbError:
+		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
+			d.joined.heardError(m.Code)
+		}
+	case vl1.VerbFrame:
+		if d.joined != nil {
+			d.joined.routes.hearFrame(p.Payload())
+			d.joined.forward(p.Payload())
+		}
+	case vl1.VerbNetworkCredentials:
+		if d.joined != nil {
+			d.joined.membership.Revoke(now.UnixMilli(), p.Payload())
+		}
+	case vl1.VerbOK:
+		inRe, to, body, err := vl1.DecodeOK(p)
+		if err == nil {
+			delete(d.open, to)
+		}
+		if err == nil && inRe == vl1.VerbNetworkConfigRequest && d.joined != nil {
+			d.joined.heard(body, false)
+		}
+		if !d.last.IsZero() {
+			d.gap = max(d.gap, now.Sub(d.last))
+		}
+		d.last = now
+	}
+}
+
+// opened returns a packet decrypted and decompressed, or nil.
+func opened(p vl1.Packet, key *vl1.Key) vl1.Packet {
+	if vl1.Dearmor(p, key) != nil {
+		return nil
+	}
+	if p.Compressed() {
+		p, _ = vl1.Decompress(p, make([]byte, vl1.MaxPacket))
+	}
+	return p
+}
+
+func (d *device) packet(v vl1.Verb) vl1.Packet {
+	return vl1.NewPacket(make([]byte, 0, 512), rand.Uint64(), d.w.root().Address, d.id.Address, v)
+}
+
+func (d *device) send(p vl1.Packet, s vl1.Suite) {
+	vl1.Armor(p, &d.key, s)
+	d.raw(p)
+}
+
+func (d *device) sendTo(to netip.AddrPort, p vl1.Packet) {
+	vl1.Armor(p, &d.key, vl1.SuiteSalsa)
+	if !d.unplugged.Load() {
+		_, _ = d.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}})
+	}
+}
+
+func (d *device) raw(b []byte) {
+	if d.unplugged.Load() {
+		return
+	}
+	_, _ = d.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: d.root}})
+}
+
+// ask sends a question.
+func (d *device) ask(k int, about *device) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	q := question{kind: k, from: d.at.number, to: d.at.number, at: time.Now()}
+	switch k {
+	case askHello:
+		h := vl1.Hello{
+			Protocol: 11, Major: 1, Minor: d.minor, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity, SentTo: d.root,
+			HasPlanet: true, PlanetID: 1, PlanetTimestamp: 1,
+		}
+		p := vl1.AppendHello(d.packet(vl1.VerbHello), &h, &d.key)
+		d.open[p.ID()] = q
+		d.send(p, vl1.SuitePoly1305)
+	case askWhois:
+		p := vl1.AppendWhois(d.packet(vl1.VerbWhois), about.id.Address)
+		d.open[p.ID()] = q
+		d.send(p, vl1.SuiteSalsa)
+	default:
+		q.to = about.at.number
+		p := vl1.NewPacket(make([]byte, 0, 100), rand.Uint64(), about.id.Address, d.id.Address, vl1.VerbFrame)
+		d.open[p.ID()] = q
+		d.w.carry(p.ID(), d)
+		d.raw(append(p, "for the other one alone"...))
+	}
+}
+
+// carry records the sender of a packet that should arrive at another device.
+func (w *world) carry(id uint64, d *device) {
+	w.talking.Lock()
+	defer w.talking.Unlock()
+	w.carried[id] = d
+}
+
+func (w *world) arrived(id uint64) {
+	w.talking.Lock()
+	d := w.carried[id]
+	delete(w.carried, id)
+	w.talking.Unlock()
+	if d != nil {
+		go func() { // avoids holding the locks of two devices at once
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			delete(d.open, id)
+		}()
+	}
+}
+
+// gather records the questions that have timed out as lost.
+func (d *device) gather() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for id, q := range d.open {
+		if time.Since(q.at) < deviceWait {
+			continue
+		}
+		delete(d.open, id)
+		d.w.talking.Lock()
+		delete(d.w.carried, id)
+		d.w.talking.Unlock()
+		d.w.checker.lose(q)
+	}
+}
+
+func (t *checker) lose(q question) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.lost = append(t.lost, q)
+}
+
+func (t *checker) ask(k, at int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.asked[k][at]++
+}
+
+// talk makes each device send every kind of question once per interval, until ctx ends.
+func (w *world) talk(ctx context.Context, all []*device, every time.Duration) {
+	for i, d := range all {
+		w.ending.Go(func() {
+			rnd := rand.New(rand.NewPCG(w.seed, uint64(i)))
+			if !wait.For(ctx, time.Duration(rnd.Int64N(int64(every)))) {
+				return
+			}
+			for begun := time.Now(); ; {
+				for k := range kinds {
+					other := all[rnd.IntN(len(all))]
+					switch {
+					case k != askHello && time.Since(begun) < 15*time.Second:
+						other = nil // some devices are not in the log yet
+					case k == askRelay:
+						other = d.near(all)
+					case k == askPass && other.at == d.at:
+						other = nil
+					}
+					if other != nil && other != d {
+						d.ask(k, other)
+						w.checker.ask(k, d.at.number)
+					}
+					if !wait.For(ctx, every/kinds) {
+						return
+					}
+					d.gather()
+				}
+			}
+		})
+	}
+}
+
+// near returns another device of the same member.
+func (d *device) near(all []*device) *device {
+	for i := range all {
+		if o := all[(d.n+1+i)%len(all)]; o != d && o.at == d.at {
+			return o
+		}
+	}
+	return nil
+}

@@ -1,0 +1,508 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing/synctest"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/join"
+	"github.com/rootd/rootd/transport/problem"
+	"github.com/rootd/rootd/transport/udp"
+)
+
+// host is the machine of a member.
+type host struct {
+	place
+	w      *world
+	name   string
+	v4, v6 netip.Addr
+	ports  []uint16 // for clients
+	dir    string
+	starts int
+	logs   *tail
+	isDown func() // ends the recorded fault "down"; nil while the member is up
+
+	prepare func(*member) // changes each member that starts here, before it is opened; may be nil
+
+	router *router // in front of its IPv4 port for clients; nil: none
+
+	clockError atomic.Int64 // by how many ms the machine's clock is ahead
+
+	mu      sync.Mutex   // guards current
+	current *incarnation // nil: nothing runs here
+}
+
+// incarnation is one run of a member, from its start to its end.
+type incarnation struct {
+	*member
+	host   *host
+	cancel context.CancelFunc
+	done   chan error // receives its result once
+
+	mu    sync.Mutex // guards the following
+	dead  bool
+	socks []udp.Conn
+}
+
+const (
+	clientPort  = 9993
+	clusterPort = 9995
+	adminPort   = 9996
+)
+
+func (h *host) endpoints() (all []netip.AddrPort) {
+	for _, port := range h.ports {
+		all = append(all, netip.AddrPortFrom(h.v4, port), netip.AddrPortFrom(h.v6, port))
+	}
+	return all
+}
+
+func (h *host) address() string { return netip.AddrPortFrom(h.v4, clusterPort).String() }
+
+// running returns the member that runs here, or nil.
+func (h *host) running() *incarnation {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.current
+}
+
+// hostAt is the machine of the n-th member of the root.
+func (w *world) hostAt(n int) *host {
+	root := w.number
+	return &host{
+		ports: w.ports,
+		name:  fmt.Sprintf("%s%d", string("mb"[root]), n),
+		v4:    netip.AddrFrom4([4]byte{w.firstOctet, byte(100 * root), byte(n), 1}),
+		v6:    netip.AddrFrom16([16]byte{0: 0xfd, 12: byte(root), 13: byte(n), 15: 1}),
+	}
+}
+
+// addMember creates a host in a city and starts its member.
+func (w *world) addMember(city int) *host {
+	w.Helper()
+	h := w.addHost(city)
+	h.start()
+	w.until(h.name+" is up", time.Minute, func() bool { return h.current.cluster.Epoch() != 0 })
+	return h
+}
+
+// addHost creates a host in a city, with a data directory. The first member creates the cluster; later ones join with a token.
+func (w *world) addHost(city int) *host {
+	w.Helper()
+	n := len(w.hosts) + 1
+	h := w.hostAt(n)
+	h.w, h.dir, h.logs = w, filepath.Join(w.memory(), "0"), new(tail)
+	h.place = w.place(city, true, h.v4, h.v6)
+	if n == 1 {
+		d, err := datadir.Create(h.dir, datadir.Options{
+			Name: h.name, Cluster: w.name, Endpoints: h.endpoints(), Identity: w.identity, Planet: w.planet, Key: w.signs, Now: time.Now(),
+		})
+		if err != nil {
+			w.Fatal(err)
+		}
+		if err := d.Close(); err != nil {
+			w.Fatal(err)
+		}
+	} else {
+		w.join(h)
+	}
+	w.hosts = append(w.hosts, h)
+	return h
+}
+
+// memory returns a directory in memory if the system has one. Members write constantly, and a real disk would slow the test down.
+func (w *world) memory() string {
+	w.Helper()
+	dir, err := os.MkdirTemp("/dev/shm", "rootd-world-")
+	if err != nil {
+		return w.TempDir()
+	}
+	w.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+// join does what rootctl join does.
+func (w *world) join(h *host) {
+	w.Helper()
+	ctx, cancel := context.WithTimeout(w.Context(), time.Minute)
+	defer cancel()
+	made, err := w.leader().cluster.CreateToken(ctx, admin.TokenRequest{Note: h.name})
+	if err != nil {
+		w.Fatal(err)
+	}
+	token, err := join.ParseToken(made.Text)
+	if err != nil {
+		w.Fatal(err)
+	}
+	dir, err := datadir.BeginJoin(h.dir, token.CA, time.Now())
+	if err != nil {
+		w.Fatal(err)
+	}
+	defer dir.Close()
+	b := build.Current()
+	r, err := join.Join(ctx, join.Options{
+		Token: token, Key: dir.Key, Name: h.name, Address: h.address(), Endpoints: h.endpoints(),
+		Version: b.Version, Feature: uint16(b.FeatureLevel), Dial: w.tcp.Host(h.v4).Dial,
+	})
+	if err != nil {
+		w.Fatal(err)
+	}
+	joined, err := dir.Finish(datadir.Joined{
+		Name: h.name, Address: h.address(), Endpoints: h.endpoints(), ClusterName: r.Offer.ClusterName, Keys: r.Keys,
+		Authority: r.Authority, Identity: r.Identity, Planet: r.Offer.Planet, PlanetKey: r.PlanetKey, Now: time.Now(),
+	})
+	if err != nil {
+		w.Fatal(err)
+	}
+	if err := joined.Close(); err != nil {
+		w.Fatal(err)
+	}
+}
+
+// start starts the member from its files.
+func (h *host) start() {
+	h.w.Helper()
+	if err := h.tryStart(time.Hour); err != nil {
+		h.w.Fatalf("start %s: %v", h.name, err)
+	}
+}
+
+// newIncarnation returns a member that has not opened anything yet.
+func (h *host) newIncarnation() *incarnation {
+	w := h.w
+	cfg := DefaultConfig()
+	cfg.DataDir, cfg.Name, cfg.Listen, cfg.Endpoints = h.dir, h.name, h.endpoints(), h.endpoints()
+	cfg.Cluster.Listen = netip.AddrPortFrom(h.v4, clusterPort)
+	cfg.HTTP.Listen, cfg.Console.Listen, cfg.Frontends.Listen, cfg.TCP.Listen = netip.AddrPort{}, netip.AddrPort{}, nil, nil
+	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = 1, 1
+	cfg.Peers.HugePages, cfg.Peers.MaxSessions = false, 20_000
+	if !w.predicts {
+		cfg.Relay.PredictionPorts = "off"
+	}
+	if w.configure != nil {
+		w.configure(h, &cfg)
+	}
+	l := &incarnation{host: h, done: make(chan error, 1)}
+	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
+	h.starts++
+	l.member = newMember(&cfg, l.platform(), log)
+	l.outgoing = &w.web
+	if h.prepare != nil {
+		h.prepare(l.member)
+	}
+	l.prober.UseIdentity(identities(w, identityOfProbers+h.number, 1)[0])
+	return l
+}
+
+// tryStart is start for a member that may refuse to start, or may wait for the others for longer than the limit.
+func (h *host) tryStart(limit time.Duration) error {
+	h.w.Helper()
+	l := h.newIncarnation()
+	ctx, cancel := context.WithCancel(context.Background())
+	l.cancel = cancel
+	impatience := time.AfterFunc(limit, cancel)
+	defer impatience.Stop()
+	if err := l.open(ctx, io.Discard); err != nil {
+		cancel()
+		_ = l.close()
+		return err
+	}
+	go func() {
+		err := l.serve(ctx)
+		l.done <- errors.Join(err, l.close())
+	}()
+	h.mu.Lock()
+	h.current = l
+	h.mu.Unlock()
+	if h.isDown != nil {
+		h.isDown()
+		h.isDown = nil
+	}
+	return nil
+}
+
+// platform returns the in-memory machine for this incarnation.
+func (l *incarnation) platform() *cluster.Platform {
+	h := l.host
+	listen := func(a netip.AddrPort, o udp.Options) (udp.Conn, error) {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.dead {
+			return nil, syscall.ENETDOWN
+		}
+		c, err := h.w.udp.Listen(a, o)
+		if err == nil && h.router != nil && a == h.endpoints()[0] {
+			c = h.router.connect(c)
+		}
+		if err == nil {
+			l.socks = append(l.socks, c)
+		}
+		return c, err
+	}
+	return &cluster.Platform{
+		Now:       func() time.Time { return time.UnixMilli(time.Now().UnixMilli() + h.clockError.Load()) },
+		ListenUDP: listen,
+		DialUDP: func(to netip.AddrPort) (net.Conn, error) {
+			from := h.v4
+			if to.Addr().Is6() {
+				from = h.v6
+			}
+			c, err := listen(netip.AddrPortFrom(from, 0), udp.Options{})
+			if err != nil {
+				return nil, err
+			}
+			return &dialed{l, c, c.NewSender(1), to}, nil
+		},
+		ListenTCP: func(_ context.Context, address string) (net.Listener, error) {
+			at, err := netip.ParseAddrPort(address)
+			if err != nil {
+				return nil, err
+			}
+			return h.w.tcp.Host(h.v4).Listen(at.Port())
+		},
+		DialTCP: func(ctx context.Context, address string) (net.Conn, error) {
+			l.mu.Lock()
+			dead := l.dead
+			l.mu.Unlock()
+			if dead {
+				return nil, syscall.ENETDOWN
+			}
+			c, err := h.w.tcp.Host(h.v4).Dial(ctx, address)
+			if err != nil {
+				return nil, err
+			}
+			return &countedConn{Conn: c, earth: h.w.earth}, nil
+		},
+		ListenAdmin: func(string) (net.Listener, error) { return h.w.tcp.Host(h.v4).Listen(adminPort) },
+		Usage:       func() cluster.Usage { return cluster.Usage{} }, // real CPU time is meaningless in virtual time
+	}
+}
+
+// problemTexts returns the texts of the member's problems of some kinds.
+func (l *incarnation) problemTexts(kinds ...*problem.Kind) []string {
+	all := l.collect(l.ownProblems(), l.otherProblems())
+	return problem.Texts(problem.Select(all, func(k *problem.Kind) bool { return slices.Contains(kinds, k) }))
+}
+
+// dialed is a connected UDP socket.
+type dialed struct {
+	owner *incarnation
+	udp.Conn
+	sender udp.Sender
+	to     netip.AddrPort
+}
+
+func (d *dialed) Read(b []byte) (int, error) {
+	batch := [1]udp.Message{{Buf: b}}
+	n, err := d.Conn.Read(batch[:])
+	if err != nil || n == 0 {
+		return 0, err
+	}
+	return batch[0].N, nil
+}
+
+func (d *dialed) Write(b []byte) (int, error) {
+	_, err := d.sender.Write([]udp.Message{{Buf: b, N: len(b), Addr: d.to}})
+	return len(b), err
+}
+
+func (d *dialed) Close() error {
+	d.owner.mu.Lock()
+	defer d.owner.mu.Unlock()
+	d.owner.socks = slices.DeleteFunc(d.owner.socks, func(c udp.Conn) bool { return c == d.Conn })
+	return d.Conn.Close()
+}
+
+func (d *dialed) LocalAddr() net.Addr                { return net.UDPAddrFromAddrPort(d.Conn.LocalAddr()) }
+func (d *dialed) RemoteAddr() net.Addr               { return net.UDPAddrFromAddrPort(d.to) }
+func (d *dialed) SetDeadline(t time.Time) error      { return d.SetReadDeadline(t) }
+func (d *dialed) SetWriteDeadline(t time.Time) error { return nil }
+
+// kill simulates kill -9. From now on, nothing that the member does leaves the machine or reaches its files. Completed writes are kept.
+func (h *host) kill() {
+	h.w.Helper()
+	h.mu.Lock()
+	l := h.current
+	h.current = nil
+	h.mu.Unlock()
+	if l == nil {
+		return
+	}
+	h.isDown = h.w.checker.fault(down, h.number, -1)
+	synctest.Wait() // so that no file is half written
+	next := filepath.Join(filepath.Dir(h.dir), fmt.Sprint(h.starts))
+	if err := copyDir(h.dir, next); err != nil {
+		h.w.Fatal(err)
+	}
+	old := h.dir
+	h.dir = next
+	l.mu.Lock()
+	l.dead = true
+	for _, c := range l.socks {
+		_ = c.Close()
+	}
+	l.mu.Unlock()
+	h.w.tcp.Reset(h.v4)
+	l.cancel()
+	h.w.ending.Go(func() { // the member runs a moment longer, on files that are then deleted
+		<-l.done
+		_ = os.RemoveAll(old)
+	})
+}
+
+// copyDir copies a directory with its modes.
+func copyDir(from, to string) error {
+	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		at := filepath.Join(to, strings.TrimPrefix(path, from))
+		info, err := e.Info()
+		if err != nil {
+			return err
+		}
+		if e.IsDir() {
+			return os.Mkdir(at, info.Mode().Perm())
+		}
+		b, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(at, b, info.Mode().Perm())
+	})
+}
+
+// stop ends the member as SIGTERM does.
+func (h *host) stop() {
+	h.w.Helper()
+	h.mu.Lock()
+	l := h.current
+	h.current = nil
+	h.mu.Unlock()
+	if l == nil {
+		return
+	}
+	h.isDown = h.w.checker.fault(down, h.number, -1)
+	l.cancel()
+	if err := <-l.done; err != nil {
+		h.w.Errorf("%s ended: %v", h.name, err)
+	}
+}
+
+// stopAll stops the background goroutines and all members.
+func (w *world) stopAll() {
+	if w.Failed() {
+		for _, h := range w.hosts {
+			w.Logf("last log lines of %s:\n%s", h.name, h.logs.String())
+		}
+	}
+	for _, end := range slices.Backward(w.closers) {
+		end()
+	}
+	var wg sync.WaitGroup
+	for _, h := range w.hosts {
+		wg.Go(h.stop)
+	}
+	wg.Wait()
+	w.ending.Wait()
+}
+
+// leader waits for a member that leads.
+func (w *world) leader() (leader *incarnation) {
+	w.Helper()
+	w.until("there is a leader", 2*time.Minute, func() bool {
+		leader = w.leads()
+		return leader != nil
+	})
+	return leader
+}
+
+// leads returns the member that leads, or nil.
+func (w *world) leads() *incarnation {
+	for _, h := range w.hosts {
+		if l := h.running(); l != nil && l.cluster.Replica.IsLeader() {
+			return l
+		}
+	}
+	return nil
+}
+
+// settle waits until all members are up and have caught up with the leader, and the cluster has enough voters.
+func (w *world) settle() {
+	w.Helper()
+	w.until("the cluster is healthy", 5*time.Minute, w.healthy)
+}
+
+func (w *world) healthy() bool {
+	l := w.leads()
+	if l == nil {
+		return false
+	}
+	index := l.cluster.View().State().Index
+	for _, h := range w.hosts {
+		m := h.running()
+		if m == nil {
+			return false
+		}
+		s := m.cluster.View().State()
+		if s.Index < index || m.cluster.Fenced() || len(s.Members) < len(w.hosts) {
+			return false
+		}
+		for i := range s.Members {
+			if s.StatusOf(s.Members[i].ID) != fsm.StatusUp {
+				return false
+			}
+		}
+		voters := 0
+		for _, v := range s.Voters.Servers {
+			if v.Voter {
+				voters++
+			}
+		}
+		if voters < min(len(w.hosts), s.Settings.Voters) {
+			return false
+		}
+	}
+	return true
+}
+
+// tail keeps the last lines of a member's log.
+type tail struct {
+	mu    sync.Mutex // guards lines
+	lines [][]byte
+}
+
+func (t *tail) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.lines = append(t.lines, bytes.Clone(b)); len(t.lines) > 400 {
+		t.lines = slices.Delete(t.lines, 0, 200)
+	}
+	return len(b), nil
+}
+
+func (t *tail) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return string(bytes.Join(t.lines[max(0, len(t.lines)-120):], nil))
+}

@@ -1,0 +1,85 @@
+package rootctl
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// addCommands adds all commands, in the groups of rootctl --help.
+func addCommands(root *cobra.Command, e *env) {
+	add := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+			root.AddCommand(c)
+		}
+	}
+	add("Daily work",
+		newInit(e), newJoin(e), newStatus(e), newDoctor(e), newConsole(e), newNetwork(e),
+		newPerson(e), newChanges(e), newMember(e), newToken(e), newBackup(e), newUpgrade(e))
+	add("Access and integrations", newSignIn(e), newPages(e), newAPIToken(e), newOperator(e), newAccess(e), newWebhook(e))
+	add("The cluster", newConfig(e), newRestart(e), newLeader(e), newCA(e), newFleet(e))
+	add("Disaster recovery", newRestore(e), newRecover(e))
+	add("The root and its planet", newPeer(e), newPlanet(e), newUpstream(e), newIdentity(e))
+	add("Steering devices to members", newExplain(e), newGeo(e), newRTT(e), newSteering(e))
+	root.AddCommand(newVersion(e), newCompletion(e), newMan(e))
+
+	// Former names keep working, but no help shows them.
+	former := map[string]*cobra.Command{"snapshot": newSnapshot(e), "peer": newPeer(e), "fleet": newFleet(e), "pages": newPages(e)}
+	for name, c := range former {
+		c.Use, c.Hidden = name, true
+		root.AddCommand(c)
+	}
+	root.SetGlobalNormalizationFunc(presentFlagName)
+	for _, r := range renamedFlags {
+		c, _, _ := root.Find(strings.Fields(r.command)) // TestRenamedFlags finds them all
+		renameFlag(c, r.former, r.name)
+	}
+}
+
+// presentFlagName maps the flags that were renamed in all commands to their present names.
+func presentFlagName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+	switch name {
+	case "archive-key":
+		return "recovery-key"
+	case "fleet":
+		return "inventory"
+	}
+	return pflag.NormalizedName(name)
+}
+
+// roleFlag takes a role by the name that rootctl shows, or by its name in the API.
+type roleFlag string
+
+func (r *roleFlag) String() string { return admin.RoleName(string(*r)) }
+func (r *roleFlag) Type() string   { return "string" }
+
+func (r *roleFlag) Set(name string) error {
+	if name == admin.RoleName(admin.ConsoleLook) {
+		name = admin.ConsoleLook
+	}
+	*r = roleFlag(name)
+	return nil
+}
+
+// renamedFlags have got the name that the other commands use.
+var renamedFlags = []struct{ command, former, name string }{
+	{"token create", "expires", "ttl"},
+	{"planet link", "expires", "ttl"},
+	{"member drain", "plan", "dry-run"},
+	{"upgrade", "plan", "dry-run"},
+	{"restart", "plan", "dry-run"},
+}
+
+// renameFlag gives a flag a new name. The former one sets the same value, and is hidden.
+func renameFlag(c *cobra.Command, former, name string) {
+	old := c.Flags().Lookup(former)
+	renamed := *old
+	renamed.Name = name
+	c.Flags().AddFlag(&renamed)
+	old.Hidden = true
+}

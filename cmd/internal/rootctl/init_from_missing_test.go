@@ -1,0 +1,41 @@
+package rootctl
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"aead.dev/minisign"
+
+	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/record"
+)
+
+func TestRestoreNamesWhatIsMissing(t *testing.T) {
+	public, _, _ := minisign.GenerateKey(rand.Reader)
+	keys, _ := json.Marshal(records.MemberKeys{Member: "m1", File: program.Trust{Keys: program.Keys{public}}.Text()})
+	for _, c := range []struct {
+		collection, value, want string // want "": only the line about files
+	}{
+		{records.GeoDatabase.Name, `{"sha256": "aa"}`, "rootctl geo set FILE"},
+		{records.GeoDatabase.Name, `{"sha256": "aa", "url": "AA=="}`, ""},
+		{records.Backups.Name, `{"on": true, "store": {"where": "s3://b/alice"}}`, "the credentials for s3://b/alice"},
+		{records.Backups.Name, `{"on": true, "store": {"where": "s3://b/alice", "credentials": "AA=="}}`, ""},
+		{records.Backups.Name, `{"on": true, "store": {"where": "/mnt/backup"}}`, "mount it at /mnt/backup"},
+		{records.UpgradeKeys.Name, string(keys), "rootctl upgrade trust " + public.String()},
+	} {
+		s := new(fsm.State)
+		s.Records = s.Records.With(record.Record{Collection: c.collection, Value: c.value})
+		plan := planBeyondState(s, new(initOptions))
+		var out bytes.Buffer
+		(&env{stdout: &out}).printNotRestored(&plan)
+		const always = 2 // without a recovery key: the key that signs upgrades, and the files
+		if !strings.Contains(out.String(), c.want) || (len(plan.Missing) == always) != (c.want == "") || len(plan.trust.Keys) > 0 {
+			t.Errorf("%s: want %q:\n%s", c.value, c.want, &out)
+		}
+	}
+}

@@ -1,0 +1,196 @@
+package rootctl
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+func newNetworkDevice(e *env) *cobra.Command {
+	return group("device", "List, authorize and deauthorize the devices of a network",
+		"DEVICE is a device's address, the beginning of it, or its name.",
+		newDeviceList(e), newDeviceShow(e), newDeviceImport(e), newDeviceGive(e),
+		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
+		newDeviceSet(e), e.changing(newDeviceForget(e)))
+}
+
+func (e *env) devices(ctx context.Context, n *admin.Network) ([]admin.Device, error) {
+	devices := []admin.Device{}
+	err := e.rootd().Devices(ctx, n.ID, "", func(d *admin.Device) error {
+		devices = append(devices, *d)
+		return nil
+	})
+	return devices, err
+}
+
+func deviceState(d *admin.Device) string {
+	switch {
+	case d.Move != "":
+		return d.Move
+	case d.Authorized && d.Online:
+		return "online"
+	case d.Authorized:
+		return "offline"
+	case d.Waiting, d.Prepared && d.Identity != "" && !d.NotKeptOut:
+		return "waiting"
+	case d.NotKeptOut:
+		return "not kept out (public)"
+	case d.Prepared:
+		return "prepared"
+	case d.Lapsed:
+		return "expired"
+	}
+	return "blocked (shut out)" // scripts look for the second term, which is also in the name of the command "person shut-out"
+}
+
+// accessEnd returns when a device leaves its network, or "".
+func accessEnd(d *admin.Device) string {
+	switch {
+	case !d.Until.IsZero():
+		return stamp(d.Until)
+	case d.Ephemeral && d.Authorized:
+		return "when it has gone"
+	}
+	return ""
+}
+
+func ipsOf(d *admin.Device) string {
+	var s []string
+	for _, p := range d.IPs {
+		s = append(s, p.Addr().String())
+	}
+	return strings.Join(s, " ")
+}
+
+// changeDevices applies one change to the devices that it names.
+func (e *env) changeDevices(ctx context.Context, network string, q *admin.DevicesCommand) (*admin.CommandResult, error) {
+	q.Brief = e.output != "json" // the text does not show whether a device is online
+	return e.runNetworkCommand(ctx, &admin.NetworkCommand{Network: network, Devices: q}, e.printDevicesPreview)
+}
+
+// devicesBefore returns the devices of a command as they were before it.
+func devicesBefore(r *admin.CommandResult) map[vl1.Address]*admin.Device {
+	before := map[vl1.Address]*admin.Device{}
+	for i := range r.DevicesBefore {
+		before[r.DevicesBefore[i].Address] = &r.DevicesBefore[i]
+	}
+	return before
+}
+
+func newDeviceAuthorize(e *env) *cobra.Command {
+	var lasts secondsFlag
+	c := &cobra.Command{
+		Use:   "authorize NETWORK DEVICE...",
+		Short: "Authorize devices in a network",
+		Long:  "authorize gives devices access at once. To authorize a device before it tries to join, give its whole address.",
+		Example: "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop\n" +
+			"  rootctl network device authorize home guest --for 8h",
+		ValidArgsFunction: e.completeDevices(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change := &admin.DevicesCommand{Names: args[1:], Lists: true, ForSeconds: uint32(lasts)}
+			change.Authorized = true
+			change.Mark(&change.Authorized)
+			if cmd.Flags().Changed("for") {
+				change.Mark(&change.ForSeconds)
+			}
+			result, err := e.changeDevices(cmd.Context(), args[0], change)
+			if err != nil {
+				return err
+			}
+			before := devicesBefore(result)
+			return e.printDevices(result.Devices, func(d *admin.Device) string {
+				until := ""
+				if !d.Until.IsZero() {
+					until = ", until " + stamp(d.Until)
+				}
+				if was := before[d.Address]; was.Authorized && was.Until.Equal(d.Until) {
+					return "was already authorized" + until
+				}
+				return "authorized: " + orNone(ipsOf(d)) + until
+			})
+		},
+	}
+	c.Flags().Var(&lasts, "for", "end the access after so long, such as 8h or 30d; \"never\" takes an end away")
+	return c
+}
+
+func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
+
+func newDeviceDeauthorize(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:        "deauthorize NETWORK DEVICE...",
+		SuggestFor: []string{"block"},
+		Short:      "Block devices: revoke their access to a network",
+		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them at once. " +
+			"They keep their names and addresses, in case you authorize them again. " +
+			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
+			"A public network keeps nobody out, so deauthorize is refused there.",
+		Example:           "  rootctl network device deauthorize home laptop",
+		ValidArgsFunction: e.completeDevices(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change := &admin.DevicesCommand{Names: args[1:], Lists: true}
+			change.Mark(&change.Authorized)
+			result, err := e.changeDevices(cmd.Context(), args[0], change)
+			if err != nil {
+				return err
+			}
+			before := devicesBefore(result)
+			return e.printDevices(result.Devices, func(d *admin.Device) string {
+				if was := before[d.Address]; was.Created.IsZero() {
+					return "was not authorized: the network did not know this address"
+				} else if !was.Authorized {
+					return "was not authorized"
+				}
+				return "blocked"
+			})
+		},
+	}
+}
+
+func newDeviceName(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:               "name NETWORK DEVICE NAME",
+		Short:             "Name a device",
+		Example:           "  rootctl network device name home 8a1b2c3d4e laptop",
+		ValidArgsFunction: e.completeDevices(),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			change := &admin.DevicesCommand{Names: args[1:2], DeviceSettings: admin.DeviceSettings{Name: args[2]}}
+			change.Mark(&change.Name)
+			result, err := e.changeDevices(cmd.Context(), args[0], change)
+			if err != nil {
+				return err
+			}
+			after := result.Devices
+			return e.print(after, nil, func() { e.printf("%s is called %s\n", after[0].Address, orDash(after[0].Name)) })
+		},
+	}
+}
+
+// printDevices prints a line for each device that was changed.
+func (e *env) printDevices(devices []admin.Device, what func(*admin.Device) string) error {
+	return e.print(devices, nil, func() {
+		for i := range devices {
+			d := &devices[i]
+			name := ""
+			if d.Name != "" {
+				name = " (" + d.Name + ")"
+			}
+			e.printf("%s%s %s\n", d.Address, name, what(d))
+		}
+	})
+}
+
+func (e *env) completeDevices() cobra.CompletionFunc {
+	return e.completeIn(func(ctx context.Context, n *admin.Network) (out []string) {
+		devices, _ := e.devices(ctx, n)
+		for i := range devices {
+			out = append(out, devices[i].Address.String()+"\t"+devices[i].Name)
+		}
+		return out
+	})
+}

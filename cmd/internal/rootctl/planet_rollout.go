@@ -1,0 +1,320 @@
+package rootctl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+func newPlanetPrepare(e *env) *cobra.Command {
+	var out string
+	c := &cobra.Command{
+		Use:   "prepare",
+		Short: "Write the next planet from the members' endpoints, unsigned",
+		Long: "prepare writes a planet with the current endpoints of the members. New members are included once they have been up, and removed members " +
+			"are dropped. The file is not signed: run planet sign on the machine that has the key, then planet publish. " +
+			"prepare shows the changes, and writes no file if there are none.",
+		Example: "  rootctl planet prepare\n  rootctl planet prepare --out planet.new && rootctl planet sign planet.new --key planet.key && rootctl planet publish planet.new",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return planetPrepare(cmd.Context(), e, out) },
+	}
+	c.Flags().StringVar(&out, "out", "planet.new", "file to write")
+	return c
+}
+
+// heldPlanet is the planet that a cluster hands out, with the members that should be in it.
+type heldPlanet struct {
+	cluster string // name in the fleet file; "" without a fleet
+	root    vl1.Identity
+	world   *vl1.World
+	planet  *admin.Planet
+	members []admin.Member
+}
+
+func planetFrom(ctx context.Context, a *admin.Client, cluster string) (h heldPlanet, err error) {
+	h.cluster = cluster
+	s, err := a.Status(ctx)
+	if err != nil {
+		return h, err
+	}
+	if h.root, err = vl1.ParseIdentity(s.Identity); err != nil {
+		return h, err
+	}
+	m, err := a.Members(ctx)
+	if err != nil {
+		return h, err
+	}
+	h.members = m.Members
+	if h.planet, err = a.Planet(ctx); err != nil {
+		return h, err
+	}
+	h.world, _, err = decodeWorld(strings.TrimSpace("the current planet "+cluster), bytes.NewReader(h.planet.Raw))
+	return h, err
+}
+
+// nextPlanet returns the current planet, and the next one with the endpoints of all members.
+func (e *env) nextPlanet(ctx context.Context) (heldPlanet, *admin.NextPlanet, error) {
+	h, err := planetFrom(ctx, e.rootd(), "")
+	if err != nil {
+		return h, nil, err
+	}
+	next, err := admin.Next(h.world, h.root, h.members, e.now())
+	return h, next, err
+}
+
+func planetPrepare(ctx context.Context, e *env, out string) error {
+	p, next, err := e.nextPlanet(ctx)
+	if err != nil {
+		return err
+	}
+	if !next.Changed() {
+		return e.print(prepareJSON{}, nil, func() {
+			e.printf("the planet has the endpoints of all members: nothing to prepare\n")
+			e.printDelta(next)
+		})
+	}
+	if err := mayReplace(out, next.World, p.world); err != nil {
+		return err
+	}
+	w, err := writeNext(out, next.World)
+	return e.print(prepareJSON{worldJSON: w, Changed: true, Delta: next}, err, func() {
+		e.printDelta(next)
+		e.printf("\nwrote %s, not signed yet\n", out)
+		if p.planet.Auto {
+			e.note("\nnote: the cluster keeps the signing key, and publishes this automatically within seconds (planet_auto is on)")
+		} else {
+			e.note("\nnext: rootctl planet sign %s --key KEY on the machine that has the key; then rootctl planet publish %s", out, out)
+		}
+	})
+}
+
+type prepareJSON struct {
+	worldJSON
+	Changed bool              `json:"changed"`
+	Delta   *admin.NextPlanet `json:"delta,omitempty"`
+}
+
+func (e *env) printDelta(n *admin.NextPlanet) {
+	for _, ap := range n.Added {
+		e.printf("  + %s\n", ap)
+	}
+	for _, ap := range n.Removed {
+		e.printf("  - %s\n", ap)
+	}
+	for _, ap := range n.LeftOut {
+		e.printf("  ! %s does not fit: a planet holds %d endpoints per root\n", ap, vl1.MaxEndpoints)
+	}
+	for _, name := range n.Unserved {
+		e.printf("  ! member %s has no endpoint in it: it was never up, or has no endpoints\n", name)
+	}
+}
+
+// planetHint describes the planet after a change of members, and the remaining steps.
+func (e *env) planetHint(ctx context.Context, before *vl1.World) {
+	p, next, err := e.nextPlanet(ctx)
+	if err != nil {
+		e.note("note: cannot compute the next planet: %v", err)
+		return
+	}
+	if before != nil && before.Timestamp < p.world.Timestamp {
+		e.printf("\nplanet: version %d was published meanwhile; devices fetch it by themselves\n", p.world.Timestamp)
+		e.printDelta(deltaOf(before, p.world, p.root))
+	}
+	switch {
+	case !next.Changed() && before == nil:
+		e.printf("\nplanet: it has the endpoints of all members\n")
+	case next.Changed() && p.planet.Auto:
+		e.printf("\nplanet: the next one is signed and published by the cluster within seconds\n")
+		e.printDelta(next)
+	case next.Changed():
+		e.printf("\nplanet: the next one differs from what devices have\n")
+		e.printDelta(next)
+		e.note("next: rootctl planet prepare; planet sign; planet publish")
+	case before.Timestamp == p.world.Timestamp:
+		e.printf("\nplanet: version %d has the endpoints of all members, including this one\n", p.world.Timestamp)
+	}
+}
+
+// deltaOf returns how the endpoints of a root differ between two planets.
+func deltaOf(before, after *vl1.World, root vl1.Identity) *admin.NextPlanet {
+	without := func(a, b []netip.AddrPort) []netip.AddrPort {
+		return slices.DeleteFunc(slices.Clone(a), func(ap netip.AddrPort) bool { return slices.Contains(b, ap) })
+	}
+	old, now := rootEndpoints(before, root), rootEndpoints(after, root)
+	return &admin.NextPlanet{Added: without(now, old), Removed: without(old, now)}
+}
+
+func newPlanetStatus(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show how many devices carry which planet",
+		Long: "status counts the devices in the log by the version of their planet. Members send a new version to their devices, " +
+			"so nearly all have it within minutes. Offline devices get it when they return.\n\n" +
+			"Remove old endpoints only when enough carry the new planet.",
+		Example: "  rootctl planet status\n  rootctl planet status -o json | jq '.adopted / .peers'",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			a, err := e.rootd().Adoption(cmd.Context())
+			return e.print(a, err, func() { e.printAdoption(a) })
+		},
+	}
+}
+
+func (e *env) printAdoption(a *admin.Adoption) {
+	e.fields(
+		"planet", fmt.Sprintf("world %s, version %d (%s), %s, fingerprint %s", a.Planet.WorldID, a.Planet.Timestamp, stamp(a.Planet.Time),
+			plural(a.Planet.Endpoints, "endpoint", "endpoints"), a.Planet.Fingerprint),
+		"published", map[bool]string{true: "by the cluster itself (planet_auto)", false: "by hand"}[a.Auto],
+		"adopted", fmt.Sprintf("%s of %s (%s)", count(a.Adopted), plural(a.Peers, "device", "devices"), share(a.Adopted, a.Peers)),
+	)
+	if len(a.Versions)+a.Unknown > 0 {
+		e.printf("\n")
+		t := newTable(e.stdout, "PLANET", "OF", "DEVICES", "SHARE")
+		for _, v := range a.Versions {
+			name := fmt.Sprint(v.Timestamp)
+			if v.Timestamp == a.Planet.Timestamp {
+				name += " (current)"
+			}
+			t.row(name, stamp(v.Time), count(v.Peers), share(v.Peers, a.Peers))
+		}
+		if a.Unknown > 0 {
+			t.row("unknown", "-", count(a.Unknown), share(a.Unknown, a.Peers))
+		}
+		t.flush()
+	}
+	if len(a.Curve) > 1 {
+		e.printf("\nsince %s  %s\n", stamp(a.Curve[0].Time), curve(a.Curve))
+	}
+}
+
+func share(n, of int) string {
+	if of == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f %%", 100*float64(n)/float64(of))
+}
+
+// curve draws the share of adopted peers over time, one character per point.
+func curve(points []admin.AdoptionPoint) string {
+	const levels = "▁▂▃▄▅▆▇█"
+	steps := []rune(levels)
+	var b strings.Builder
+	for _, p := range points {
+		i := 0
+		if p.Peers > 0 {
+			i = min(p.Adopted*len(steps)/p.Peers, len(steps)-1)
+		}
+		b.WriteRune(steps[i])
+	}
+	return b.String()
+}
+
+func newPlanetPublish(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "publish FILE|-",
+		Short: "Publish a signed planet to all devices",
+		Long: "publish puts a newer version of the planet into the log. Devices get it within minutes " +
+			"and store it automatically. Old endpoints must answer until devices have it: rootctl status shows how many do.",
+		Example: "  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n  rootctl planet verify planet.new --replaces current\n  rootctl planet publish planet.new",
+		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0]) },
+	}
+}
+
+func planetPublish(ctx context.Context, e *env, name string) error {
+	if name == current {
+		return usageError("the current planet is already published")
+	}
+	w, raw, err := e.world(ctx, name)
+	if err != nil {
+		return err
+	}
+	if w.Type != vl1.WorldPlanet {
+		return &userError{what: name + " is a moon", hint: "moons are not published: put the file into moons.d of each device"}
+	}
+	if err := requireValid(name, w); err != nil {
+		return err
+	}
+	p, err := e.rootd().PublishPlanet(ctx, raw)
+	if errors.Is(err, admin.ErrRefused) && hintOf(err) == "" {
+		return &userError{err: err, hint: "see rootctl planet verify " + name + " --replaces current"}
+	}
+	if err != nil {
+		return err
+	}
+	return e.print(p.PlanetSummary, nil, func() {
+		e.printf("published world %s, version %d, %s with %s, fingerprint %s\n", p.WorldID, p.Timestamp,
+			plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"), p.Fingerprint)
+	})
+}
+
+func newPlanetKey(e *env) *cobra.Command {
+	return group("key", "Manage the key that signs the planet",
+		"If the key that signs the planet is lost, every device needs a new planet file. Keep it on the members or offline, and in a backup.",
+		newPlanetKeyStatus(e))
+}
+
+func newPlanetKeyStatus(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show whether any backup holds the planet's signing key",
+		Long: "status shows whether the planet's signing key is in this data directory, and which recorded backup holds it. It warns until a verified backup " +
+			"holds the key of the current planet. The exit code is 0 either way.",
+		Example: "  rootctl planet key status",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return planetKeyStatus(cmd.Context(), e) },
+	}
+}
+
+type keyStatus struct {
+	Key    string        `json:"planet_key"` // SHA-256 of its public half; "" = no planet is published
+	Here   bool          `json:"here"`       // in this data directory
+	Safe   bool          `json:"safe"`       // a backup holds it
+	Backup *admin.Backup `json:"backup"`     // the newest with a planet key
+	Last   *admin.Backup `json:"last"`       // the newest of all
+}
+
+func planetKeyStatus(ctx context.Context, e *env) error {
+	b, err := e.rootd().Backups(ctx)
+	if err != nil {
+		return err
+	}
+	st := keyStatus{Key: b.PlanetKey, Safe: b.KeySafe, Backup: b.Key, Last: b.Last}
+	k, err := datadir.ReadKey(e.defaultKey())
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		e.note("warning: %v", err)
+	}
+	st.Here = err == nil && snapshot.KeyFingerprint(k.Public()) == st.Key
+	err = e.print(st, nil, func() {
+		here := "no"
+		if st.Here {
+			here = e.defaultKey()
+		}
+		e.fields("Planet key", fmt.Sprintf("%.16s…", orDash(st.Key)), "In this directory", here, "In a backup", e.backupText(st.Backup), "Last backup", e.backupText(st.Last))
+	})
+	switch {
+	case st.Safe || st.Key == "":
+	case st.Backup != nil:
+		e.note("warning: that backup holds the key of another planet, not of the current one")
+		fallthrough
+	default:
+		e.note("warning: no recorded backup holds the key that signs the planet: if it is lost, every device needs a new planet file")
+		e.note("hint: rootctl backup save FILE -r age1...%s", map[bool]string{false: " --key KEY, on the machine that has the key"}[st.Here])
+	}
+	return err
+}
+
+func (e *env) backupText(b *admin.Backup) string {
+	if b == nil {
+		return "none"
+	}
+	return fmt.Sprintf("%s  %s (%s), index %d", b.Where, stamp(b.Taken), ago(e.now(), b.Taken), b.Index)
+}

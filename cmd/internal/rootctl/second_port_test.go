@@ -1,0 +1,62 @@
+package rootctl
+
+import (
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+func TestSecondPort(t *testing.T) {
+	taken, err := net.ListenPacket("udp4", ":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	inUse := taken.LocalAddr().(*net.UDPAddr).Port
+	free, err := net.ListenPacket("udp4", ":0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := strconv.Itoa(free.LocalAddr().(*net.UDPAddr).Port)
+	_ = free.Close()
+
+	usual, chosen := "203.0.113.1:9993", "203.0.113.1:4000"
+	offered := usual
+	if bindable([]netip.AddrPort{netip.MustParseAddrPort(usual)}, offeredPort) == nil {
+		offered += " 203.0.113.1:443"
+	}
+	for _, c := range []struct {
+		name, flag, endpoints string
+		person                bool
+		want                  string // endpoints, or a part of the error
+	}{
+		{"a script gets what it had", "", usual, false, usual},
+		{"a person is offered 443", "", usual, true, offered},
+		{"who has chosen a port is offered none", "", chosen, true, chosen},
+		{"refused", "none", usual, true, usual},
+		{"asked for", other, usual, false, usual + " 203.0.113.1:" + other},
+		{"given twice", other, usual + " 203.0.113.1:" + other, false, usual + " 203.0.113.1:" + other},
+		{"in use", strconv.Itoa(inUse), usual, true, "in use"},
+		{"not a port", "https", usual, true, "want a UDP port, or none"},
+	} {
+		var endpoints []netip.AddrPort
+		for e := range strings.FieldsSeq(c.endpoints) {
+			endpoints = append(endpoints, netip.MustParseAddrPort(e))
+		}
+		s := secondPort{text: c.flag}
+		got, err := s.extend(slices.Clone(endpoints), c.person)
+		text := strings.ReplaceAll(joinAddrs(got), ",", "")
+		if err != nil {
+			text = err.Error()
+		}
+		if err == nil && text != c.want || err != nil && !strings.Contains(text, c.want) {
+			t.Errorf("%s: %s, expected %s", c.name, text, c.want)
+		}
+		if err == nil && s.offered && !slices.Equal(s.without(got), endpoints) {
+			t.Errorf("%s: without the port, %v is left", c.name, s.without(got))
+		}
+	}
+}

@@ -1,0 +1,313 @@
+package rootctl
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/safefs"
+)
+
+type restoreOptions struct {
+	dryRun bool
+	force  bool
+	alone  bool
+	yes    bool
+
+	source   sourceOptions
+	keys     keyOptions
+	networks []string
+	readmit  bool
+}
+
+func newSnapshotRestore(e *env) *cobra.Command {
+	var o restoreOptions
+	c := &cobra.Command{
+		Use:   "restore [BACKUP]",
+		Short: "Restore known devices, settings and networks into the running cluster",
+		Long: "Use restore when the cluster runs but its known devices, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
+			"backup. Members, tokens, planet and keys are not changed. Devices keep their sessions; a device that is missing in the backup is known again at its next packet.\n\n" +
+			"Networks get their settings and devices back. Networks that the backup does not have stay as they are. Devices that were authorized after the backup was saved lose their access. Devices that were " +
+			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored, and no settings of the cluster.\n\n" +
+			"Sign-in rules, webhooks and the upstream go back. Invitations and console roles that were given later are taken away, and none comes back. " +
+			"Blocked people stay blocked. The plan names each of these, and what stays although it differs.\n\n" +
+			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
+			"The backup is verified first. Nothing changes until all of it has reached the members, and the cluster serves devices all the time. The command returns when all voters " +
+			"have the restored state.\n\n" +
+			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
+		Example: "  rootctl restore alice.rootd --dry-run\n  rootctl restore alice.rootd\n  rootctl restore --network home --at 14:02",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 && o.source.at == "" {
+				return e.missingMoment(cmd.Context(), o.networks)
+			}
+			return snapshotRestore(cmd.Context(), e, e.backupOrOwn(args), o)
+		},
+	}
+	o.source.flags(c, "")
+	o.keys.keyFlag(c, "")
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "verify the backup, show what would be replaced, change nothing")
+	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
+	outageFlag(c, &o.alone)
+	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the backup, by name or ID; may be repeated")
+	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the backup was saved")
+	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
+	return c
+}
+
+// restorePlan is the plan or the result of a restore in the output of -o json.
+type restorePlan struct {
+	File   string         `json:"file"`
+	Meta   *snapshot.Meta `json:"meta"`
+	Peers  int            `json:"peers_now"`
+	Before string         `json:"contents_hash_now"`
+	Done   bool           `json:"done"`
+	Source *sourced       `json:"source,omitempty"` // nil: an archive
+	// Openings say who may use the root afterwards, and may not now.
+	Openings []string `json:"access_openings,omitzero"`
+
+	*admin.Restoration
+	// Networks is what changes in networks, or has changed; nil: the archive has none.
+	Networks *admin.NetworksRestoration `json:"networks,omitzero"`
+	// Records is the same for invitations, sign-in, webhooks and the like; nil: none differ.
+	Records *admin.RecordsDiff `json:"records,omitzero"`
+}
+
+func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions) error {
+	if where == "-" {
+		return usageError("restore reads the backup twice: name a file")
+	}
+	source, err := e.archiveForRunningCluster(ctx, where, &o.source, &o.keys)
+	if err != nil {
+		return err
+	}
+	defer source.remove()
+	file := source.File
+	v, err := e.verifySource(source, o.keys)
+	if err != nil {
+		return err
+	}
+	now, err := e.rootd().Status(ctx)
+	if err != nil {
+		return err
+	}
+	if now.Cluster.ID != v.Meta.Cluster.ID {
+		return e.holdsAnotherCluster(fmt.Sprintf("%s belongs to cluster %s (%s), the running rootd to %s (%s)",
+			where, v.Meta.Cluster.Name, v.Meta.Cluster.ID, now.Cluster.Name, now.Cluster.ID))
+	}
+	plan := &restorePlan{File: where, Meta: v.Meta, Peers: now.Peers.Known, Before: now.Cluster.Contents}
+	if source.From != "" {
+		plan.Source = source
+		e.note("from %s", source.describe())
+	}
+	if len(o.networks) > 0 {
+		return restoreNetworks(ctx, e, v, plan, o)
+	}
+	if err := e.refuseReadmission(ctx, v, nil, o.readmit); err != nil {
+		return err
+	}
+	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
+		return err
+	}
+	if o.dryRun || !o.yes {
+		preview, err := e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Whole: true})
+		if err != nil {
+			return err
+		}
+		plan.Records, preview.Records = preview.Records, nil
+		if v.Networks > 0 {
+			plan.Networks = preview
+		}
+	}
+	if o.dryRun {
+		return e.print(plan, nil, func() {
+			e.printRestorePlan(plan)
+			e.printf("\nNothing was changed (--dry-run).\n")
+		})
+	}
+	if !o.yes {
+		e.printRestorePlan(plan)
+		if err := e.confirmTyped("This replaces all known devices and settings of the running cluster, and the networks that the backup has.", now.Cluster.Name); err != nil {
+			return err
+		}
+	}
+	plan.Restoration, err = send(e, file, func(archive io.Reader) (*admin.Restoration, error) {
+		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit})
+	})
+	if err != nil {
+		return err
+	}
+	plan.Done, plan.Networks, plan.Records = true, plan.Restoration.Networks, plan.Restoration.Records
+	return e.print(plan, nil, func() {
+		r := plan.Restoration
+		e.fields(
+			"restored", fmt.Sprintf("%s known devices (%s before), %d settings, from log index %s on", count(r.Peers), count(r.Before), r.Settings, count(r.Index)),
+			"contents", r.Contents,
+			"voters", strings.Join(r.Voters, ", "),
+			"took", fmt.Sprintf("%.1f s", r.Seconds),
+		)
+		if o.yes && r.Networks != nil { // otherwise the prompt has shown them
+			e.printf("\n")
+			e.printRestoredNetworks(r.Networks)
+		}
+		if o.yes {
+			e.printRestoredRecords(plan.Records)
+			e.printOpenings(plan.Openings)
+		}
+		e.printMissing(r.Missing)
+	})
+}
+
+// accessOpenings returns who may use the root after a restore of its access rules, and may not now.
+func (e *env) accessOpenings(ctx context.Context, archived *fsm.Access, readmit bool) ([]string, error) {
+	if archived.Empty() {
+		return nil, nil // the rules stay
+	}
+	present, err := e.rootd().Access(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var now fsm.Access
+	now.Mode, _ = fsm.ParseAccessMode(present.Mode)
+	for _, r := range present.Rules {
+		verdict, _ := fsm.ParseAccessVerdict(r.Verdict)
+		if verdict == fsm.AccessDeny && !readmit {
+			verdict = fsm.AccessAllow // it stays as it is, like a device that is allowed
+		}
+		now.Rules = append(now.Rules, fsm.AccessRule{Address: r.Address, Verdict: verdict})
+	}
+	return snapshot.AccessOpenings(&now, archived), nil
+}
+
+func (e *env) printOpenings(all []string) {
+	for _, opening := range all {
+		e.printf("! %s\n", opening)
+	}
+}
+
+func (e *env) printMissing(voters []string) {
+	if len(voters) > 0 {
+		e.printf("! these voters get the restored state when they are back: %s\n", strings.Join(voters, ", "))
+	}
+}
+
+// restoreNetworks restores the networks that o names, and nothing else.
+func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan, o restoreOptions) error {
+	var ids []string
+	for _, name := range o.networks {
+		id, err := archivedNetwork(v, plan.File, name)
+		if err != nil {
+			return err
+		}
+		ids = append(ids, id)
+	}
+	if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
+		return err
+	}
+	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Force: o.force}
+	var err error
+	if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
+		return err
+	}
+	if e.output != "json" {
+		e.printRestoredNetworks(plan.Networks)
+		e.printRestoredRecords(plan.Networks.Records)
+	}
+	if !o.dryRun {
+		if !o.yes {
+			if err := e.confirm("Restore this?"); err != nil {
+				return err
+			}
+		}
+		q.DryRun = false
+		if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
+			return err
+		}
+		plan.Done = true
+	}
+	plan.Records, plan.Networks.Records = plan.Networks.Records, nil
+	switch {
+	case e.output == "json":
+		return e.printJSON(plan)
+	case o.dryRun:
+		e.printf("\nNothing was changed (--dry-run).\n")
+	default:
+		e.printf("\nDone: restored %s, as of %s.\n", strings.Join(o.networks, ", "), exactStamp(v.Meta.Time))
+		e.printMissing(plan.Networks.Missing)
+	}
+	return nil
+}
+
+// archivedNetwork returns the ID of a network of an archive.
+func archivedNetwork(v *verified, where, name string) (string, error) {
+	var ids []string
+	for n := range v.state.Networks.Networks() {
+		if n.ID.String() == strings.ToLower(name) {
+			return n.ID.String(), nil
+		}
+		if n.Name == name {
+			ids = append(ids, n.ID.String())
+		}
+	}
+	switch len(ids) {
+	case 0:
+		return "", &userError{what: fmt.Sprintf("%s has no network %s", where, name), hint: "rootctl backup diff OLD NEW shows how networks changed"}
+	case 1:
+		return ids[0], nil
+	}
+	what := fmt.Sprintf("%s has several networks with the name %s: %s", where, name, strings.Join(ids, ", "))
+	return "", &userError{what: what, hint: "use the ID"}
+}
+
+func (e *env) sendNetworks(ctx context.Context, file string, o admin.NetworksRestoreOptions) (*admin.NetworksRestoration, error) {
+	return send(e, file, func(archive io.Reader) (*admin.NetworksRestoration, error) {
+		return e.rootd().RestoreNetworks(ctx, archive, o)
+	})
+}
+
+// send sends an archive to rootd.
+func send[T any](e *env, file string, to func(io.Reader) (T, error)) (v T, err error) {
+	f, err := safefs.Open(file)
+	if err != nil {
+		return v, err
+	}
+	defer f.Close()
+	p := e.newProgress("sending", fileSize(file))
+	defer p.done()
+	return to(io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
+}
+
+func (e *env) printRestorePlan(p *restorePlan) {
+	e.fields(
+		"backup", fmt.Sprintf("of %s, by %s, index %s", stamp(p.Meta.Created), p.Meta.Member, count(p.Meta.Index)),
+		"cluster", p.Meta.Cluster.Name+" "+p.Meta.Cluster.ID,
+		"devices", fmt.Sprintf("%s, now %s", count(p.Meta.Counts.Peers), count(p.Peers)),
+		"settings", count(p.Meta.Counts.Settings),
+		"contents", "now "+p.Before,
+	)
+	e.printf("! changes to known devices and settings after %s are lost\n", exactStamp(p.Meta.Time))
+	e.printOpenings(p.Openings)
+	if p.Networks != nil {
+		e.printf("\n")
+		e.printRestoredNetworks(p.Networks)
+	}
+	e.printRestoredRecords(p.Records)
+}
+
+// printRestoredNetworks prints what a restore changes in networks.
+func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
+	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
+	e.printOpenings(r.Openings)
+	if n := r.Devices.ShutOut; n > 0 {
+		e.printf("! the restore blocks %s that you authorized after the backup\n", plural(n, "device", "devices"))
+	}
+	if r.StayOut > 0 {
+		e.printf("! not authorized again: %s, blocked or forgotten since the backup; --readmit authorizes them\n", plural(r.StayOut, "device", "devices"))
+	}
+}
