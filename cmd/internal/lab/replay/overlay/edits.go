@@ -1,0 +1,52 @@
+package overlay
+
+import _ "embed"
+
+var (
+	//go:embed runtime.go.txt
+	addedToRuntime string
+	//go:embed maps.go.txt
+	addedToMaps string
+)
+
+// added are the new files, by their path below GOROOT/src.
+func added() map[string]string {
+	return map[string]string{"runtime/replay.go": addedToRuntime, "internal/runtime/maps/replay.go": addedToMaps}
+}
+
+// edits returns the changes to Go's source. They remove each way in which a bubble depends on the machine or on chance.
+func edits() []edit {
+	const hasTurn = "replay.turn.ptr() == getg()"
+	all := []edit{
+		// The order of goroutines. See replay in runtime.go.txt.
+		begin("runtime/synctest.go", "synctestRun", "replayBegin(); defer replayEnd()"),
+		begin("runtime/proc.go", "runqput", "if replayHoldsBack(gp) { return }"),
+		begin("runtime/proc.go", "globrunqput", "if replayHoldsBack(gp) { return }"),
+		begin("runtime/proc.go", "schedule", "replayBeforeSchedule()"),
+		begin("runtime/proc.go", "goexit0", "if replay.turn.ptr() == gp { replayNextTurn() }"),
+		begin("runtime/proc.go", "Gosched", "if getg().bubble != nil { replay.turn = 0 }"),
+		begin("runtime/coro.go", "coroswitch", "if "+hasTurn+" { replay.turn = c.gp }"),
+		begin("runtime/coro.go", "coroexit", "if "+hasTurn+" { replay.turn = c.gp }"),
+		// A mutex changes its order after a wait of 1 ms of real time.
+		begin("runtime/sema.go", "internal_sync_nanotime", "return 1"),
+
+		// Random numbers: of math/rand, maps, select, and timers that are due at the same time.
+		begin("runtime/rand.go", "rand", "return replayOwnCounters().next()"),
+		replace("runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = bootstrapRand()"), // threads start at any moment
+		replace("runtime/select.go", "cheaprandn(", "randn("),
+		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"),
+
+		// The hashes of maps.
+		replace("runtime/alg.go", "bootstrapRand()", "rand()"),
+		replace("runtime/mheap.go", "case _KindSpecialBubble:", "case _KindSpecialBubble, replayKindNumber:"),
+
+		// A collection would empty the pools at any moment, and what fills them again may draw random numbers.
+		begin("sync/pool.go", "poolCleanup", "return"),
+		// Some programs start a goroutine for each processor.
+		begin("runtime/debug.go", "NumCPU", "return 2"),
+	}
+	for _, file := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64"} {
+		all = append(all, replace("internal/runtime/maps/"+file+".go", "typ.Hasher(", "replayHash(typ, "))
+	}
+	return all
+}

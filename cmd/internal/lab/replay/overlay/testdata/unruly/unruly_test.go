@@ -1,0 +1,99 @@
+// Package unruly uses each part of Go that makes two runs differ, and prints a digest of the order in which things have happened.
+package unruly
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+var garbage [64][]*int
+
+func TestUnruly(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		order := sha256.New()
+		note := func(values ...any) {
+			mu.Lock()
+			defer mu.Unlock()
+			runtime.Gosched() // others must wait for the mutex
+			fmt.Fprintln(order, values...)
+		}
+		pool := sync.Pool{New: func() any { return rand.Int() }}
+		ctx, cancel := context.WithCancel(t.Context())
+		var workers sync.WaitGroup
+		for worker := range 20 {
+			child, stop := context.WithCancel(ctx)
+			defer stop()
+			workers.Go(func() {
+				if worker%5 == 0 {
+					runtime.LockOSThread()
+				}
+				for round := range 20 {
+					time.Sleep(time.Second)
+					if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(worker)), make([]byte, 1<<14), 0o600); err != nil {
+						t.Error(err)
+					}
+					garbage[rand.IntN(len(garbage))] = make([]*int, 1<<14)
+					pooled := pool.Get()
+					note(worker, round, pooled, orderOfMaps(), choice(), pull())
+					pool.Put(pooled)
+				}
+				<-child.Done()
+				note(worker)
+			})
+		}
+		time.Sleep(time.Minute)
+		cancel()
+		workers.Wait()
+		fmt.Printf("%x\n", order.Sum(nil))
+	})
+}
+
+func orderOfMaps() (order []int) {
+	byKey := map[any]int{}
+	byPointer := map[*[8]int]int{}
+	for i := range 50 {
+		byPointer[new([8]int)] = i
+		byKey[new(int)] = i
+		byKey[fmt.Sprint(i)] = i
+		byKey[netip.AddrFrom4([4]byte{byte(i)})] = i
+	}
+	for _, i := range byKey {
+		order = append(order, i)
+	}
+	for p, i := range byPointer {
+		order = append(order, i, byPointer[p])
+	}
+	return order
+}
+
+func choice() bool {
+	ready := make(chan struct{})
+	close(ready)
+	select {
+	case <-ready:
+		return true
+	case <-ready:
+		return false
+	}
+}
+
+func pull() int {
+	next, stop := iter.Pull(slices.Values(rand.Perm(3)))
+	defer stop()
+	first, _ := next()
+	return first
+}
