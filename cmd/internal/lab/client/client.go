@@ -24,7 +24,7 @@
 //
 // # What is left out
 //
-// A Client has no certificates, rules or multicast in virtual networks: it trusts any frame of a network that both sides have joined.
+// A Client has no certificates, rules or multicast frames in virtual networks: it trusts any frame of a network that both sides have joined.
 // [Membership] models certificates and revocations separately.
 //
 // The model also has no bonding, low-bandwidth mode, TCP fallback, moons, or memory-hard validation of other identities. A real client
@@ -86,6 +86,8 @@ type Options struct {
 	Repeats bool
 	// Announces makes the client send its multicast groups to its partners once a minute, as real clients do. Load tests leave it out.
 	Announces bool
+	// Subscribes makes the client send its multicast groups to its roots and controllers once a minute, as real clients do.
+	Subscribes bool
 	// Agreed are keys that were computed beforehand, so that a load test does not measure its own key agreements.
 	Agreed []AgreedKey
 }
@@ -123,6 +125,7 @@ type Client struct {
 
 	announces    bool
 	nextAnnounce int64
+	subscribed   *subscriptions // nil without Options.Subscribes
 
 	id       *vl1.SecretIdentity
 	agreed   []AgreedKey
@@ -144,6 +147,7 @@ type Stats struct {
 	SentPackets             uint64
 	FramesSent              uint64
 	Hellos, Echoes, Whoises uint64 // requests sent
+	Likes                   uint64 // MULTICAST_LIKEs sent to roots and controllers
 	OKs, Rendezvous, BadMAC uint64 // received
 	Redirects, Resets       uint64 // obeyed
 	PlanetsTaken            uint64
@@ -158,6 +162,9 @@ func New(o Options) (*Client, error) {
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
 		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces, agreed: o.Agreed,
+	}
+	if o.Subscribes {
+		c.subscribed = &subscriptions{ipv4: make([]uint32, len(o.Networks))}
 	}
 	return c, c.adoptRoots()
 }
@@ -234,6 +241,9 @@ func (c *Client) Tick(e *Env) {
 		c.tick(e)
 		if c.announces && e.Now >= c.nextAnnounce {
 			c.announce(e)
+		}
+		if c.subscribed != nil && e.Now >= c.subscribed.next {
+			c.subscribe(e)
 		}
 		c.nextTick = e.Now + tickPeriod
 		if c.fam.Ancient {

@@ -59,6 +59,7 @@ func (c *Client) onConfig(e *Env, r *peer, pkt vl1.Packet, body []byte) {
 	if chunk.index == 0 {
 		d := vl2.Dictionary(chunk.data)
 		c.config = held{d.Uint("r"), d.Uint("ts")}
+		c.takeAddress(binary.BigEndian.Uint64(body), d)
 	}
 	if chunk.isLast() {
 		e.notice(c, Notice{Kind: Configured, Peer: r.id.Address, Value: int64(chunk.total)})
