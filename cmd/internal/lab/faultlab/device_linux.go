@@ -12,15 +12,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
-	"github.com/rootd/rootd/cmd/internal/lab/judge"
 	"github.com/rootd/rootd/transport/vl1"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 //go:embed identities.txt
@@ -36,27 +36,21 @@ var dnsAddress = netip.AddrFrom4([4]byte{10, 99, 0, 1})
 
 // device is a machine that runs a client.
 type device struct {
-	devicePlan
+	*faults.Device
 	home    *internet.Home
 	dir     string
 	log     io.Writer
 	program string // "": the model
-	version string
 	secret  string
 	address vl1.Address
 	ip      netip.Addr // in the virtual network
-	state   *judge.Device
 	process *procs.Process
 	traffic traffic
 	nats    natTraffic
-
-	quietUntil time.Time // until then it sends no pings and no queries
 }
 
-func (d *device) String() string { return d.name + "/" + d.version }
-
 func (l *lab) addDevices(ctx context.Context) error {
-	plans := devicePlans
+	plans := faults.DevicePlans()
 	switch {
 	case l.nats > 0:
 		plans = natDevices(l.seed)
@@ -72,44 +66,36 @@ func (l *lab) addDevices(ctx context.Context) error {
 		if !l.wants(plan) {
 			continue
 		}
-		d := &device{devicePlan: plan, dir: filepath.Join(l.dir, plan.name), secret: secrets[i], address: ids[i].Address, version: "model"}
+		d := &device{dir: filepath.Join(l.dir, plan.Name), secret: secrets[i], address: ids[i].Address}
 		d.ip = deviceIP(i)
-		site, err := l.internet.AddSite(ctx, plan.name, *cmp.Or(plan.ipv4, plan.ipv6), *cmp.Or(plan.ipv6, plan.ipv4))
+		site, err := l.internet.AddSite(ctx, plan.Name, *cmp.Or(plan.IPv4, plan.IPv6), *cmp.Or(plan.IPv6, plan.IPv4))
 		if err != nil {
 			return err
 		}
-		if d.home, err = internet.AddHome(ctx, site, plan.nat, plan.ipv4 != nil, plan.ipv6 != nil); err != nil {
+		if d.home, err = internet.AddHome(ctx, site, plan.NAT, plan.IPv4 != nil, plan.IPv6 != nil); err != nil {
 			return err
 		}
+		d.Device = l.AddDevice(plan, "model")
 		if len(l.clients) > 0 {
 			d.program = l.clients[(uint64(i)+l.seed)%uint64(len(l.clients))]
 			version, err := d.home.Run(ctx, "", d.program, "-v")
 			if err != nil {
 				return err
 			}
-			d.version = strings.TrimSpace(string(version))
+			d.Version = strings.TrimSpace(string(version))
 		}
-		d.state = &judge.Device{
-			Roots: []string{alice, bob}, Controller: alice,
-			IPv4: plan.ipv4 != nil, IPv6: plan.ipv6 != nil, NoUDP: plan.onlyTCP, Relay: plan.relay,
-		}
-		if plan.island {
-			d.state.Roots = []string{foreign}
-			d.state.Controller = home
-		}
-		l.world.Devices[d.name] = d.state
 		l.devices = append(l.devices, d)
 	}
 	return nil
 }
 
-func (l *lab) wants(plan devicePlan) bool {
+func (l *lab) wants(plan faults.DevicePlan) bool {
 	switch {
-	case plan.island:
+	case plan.Island:
 		return l.has(home)
-	case plan.idle:
+	case plan.Idle:
 		return l.calm > 0
-	case plan.onlyTCP:
+	case plan.OnlyTCP:
 		return len(l.clients) > 0
 	}
 	return true
@@ -119,7 +105,7 @@ func deviceIP(index int) netip.Addr { return netip.AddrFrom4([4]byte{10, 99, 0, 
 
 func (l *lab) device(name string) *device {
 	for _, d := range l.devices {
-		if d.name == name {
+		if d.Name == name {
 			return d
 		}
 	}
@@ -129,8 +115,8 @@ func (l *lab) device(name string) *device {
 // createNetworks makes a network with a DNS at each controller, and authorizes its devices.
 func (l *lab) createNetworks(ctx context.Context) error {
 	for _, d := range l.devices {
-		controller := l.cluster(d.state.Controller)[0]
-		if l.networks[controller.cluster] == "" {
+		controller := l.cluster(d.State.Controller)[0]
+		if l.networks[controller.Cluster] == "" {
 			if err := l.createNetwork(ctx, controller); err != nil {
 				return err
 			}
@@ -148,7 +134,7 @@ func (l *lab) admit(ctx context.Context, d *device) error {
 	if err := l.authorize(ctx, d, "authorize"); err != nil {
 		return err
 	}
-	controller := l.cluster(d.state.Controller)[0]
+	controller := l.cluster(d.State.Controller)[0]
 	_, err := l.operate(ctx, controller, "network", "device", "set", networkName, d.address.String(), "--address", d.ip.String(), "--yes")
 	return err
 }
@@ -160,7 +146,7 @@ func (l *lab) createNetwork(ctx context.Context, m *member) error {
 	}
 	root, _, _ := strings.Cut(string(identity), ":")
 	id := root + "000001"
-	l.networks[m.cluster] = id
+	l.networks[m.Cluster] = id
 	if _, err := l.operate(ctx, m, "network", "create", networkName, "--id", id, "--subnet", subnet, "--yes"); err != nil {
 		return err
 	}
@@ -170,22 +156,22 @@ func (l *lab) createNetwork(ctx context.Context, m *member) error {
 
 // authorize runs "authorize" or "deauthorize" for a device.
 func (l *lab) authorize(ctx context.Context, d *device, verb string) error {
-	_, err := l.operate(ctx, l.cluster(d.state.Controller)[0], "network", "device", verb, networkName, d.address.String(), "--yes")
+	_, err := l.operate(ctx, l.cluster(d.State.Controller)[0], "network", "device", verb, networkName, d.address.String(), "--yes")
 	return err
 }
 
 // installClient writes the home directory of a client.
 func (l *lab) installClient(d *device) error {
-	settings := map[string]any{"portMappingEnabled": false, "softwareUpdate": "disable", "allowTcpFallbackRelay": d.relay != ""}
-	if d.relay != "" {
-		settings["tcpFallbackRelay"] = fmt.Sprintf("%v/%d", l.member(d.relay).site.IPv4(), relayPort)
-		settings["forceTcpRelay"] = d.onlyTCP
+	settings := map[string]any{"portMappingEnabled": false, "softwareUpdate": "disable", "allowTcpFallbackRelay": d.Relay != ""}
+	if d.Relay != "" {
+		settings["tcpFallbackRelay"] = fmt.Sprintf("%v/%d", l.member(d.Relay).site.IPv4(), relayPort)
+		settings["forceTcpRelay"] = d.OnlyTCP
 	}
 	config, err := json.Marshal(map[string]any{"settings": settings})
 	if err != nil {
 		return err
 	}
-	planet, err := os.ReadFile(l.planetFile(d.state.Roots[0]))
+	planet, err := os.ReadFile(l.planetFile(d.State.Roots[0]))
 	if err != nil {
 		return err
 	}
@@ -194,7 +180,7 @@ func (l *lab) installClient(d *device) error {
 	}
 	return errors.Join(
 		os.MkdirAll(filepath.Join(d.dir, "networks.d"), 0o700),
-		os.WriteFile(filepath.Join(d.dir, "networks.d", l.networks[d.state.Controller]+".conf"), nil, 0o600),
+		os.WriteFile(filepath.Join(d.dir, "networks.d", l.networks[d.State.Controller]+".conf"), nil, 0o600),
 		os.WriteFile(filepath.Join(d.dir, "identity.secret"), []byte(d.secret), 0o600),
 		os.WriteFile(filepath.Join(d.dir, "planet"), planet, 0o600),
 		os.WriteFile(filepath.Join(d.dir, "local.conf"), config, 0o600))
@@ -206,13 +192,5 @@ func (l *lab) startClient(d *device) (err error) {
 	} else {
 		d.process, err = d.home.Start(d.log, d.program, "-U", d.dir)
 	}
-	l.change(func() { d.state.Down = false })
 	return err
-}
-
-// restartClient stops a client as a service manager does, and starts it again.
-func (l *lab) restartClient(d *device) error {
-	l.change(func() { d.state.Down = true })
-	_ = d.process.Stop(5 * time.Second) // a client that hangs is killed, which is a restart too
-	return l.startClient(d)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // returnWithin is the goal for the time in which devices come back to a member that has returned.
@@ -17,16 +19,18 @@ func (l *lab) killBusiest(ctx context.Context) error {
 	placed := l.placement(ctx)
 	m := l.busiest(placed, alice)
 	users := placed.users(m)
-	l.note("victim, and its devices", fmt.Sprintf("%s, %d of %d", m.name, len(users), len(l.devices)))
+	l.note("victim, and its devices", fmt.Sprintf("%s, %d of %d", m.Name, len(users), len(l.devices)))
 	before, err := l.countReactions(ctx)
 	if err != nil {
 		return err
 	}
-	if err := l.nextStep(ctx, "kill", action{what: m.name, do: func() error { return l.killMembers(m) }, hold: 10 * time.Second}); err != nil {
+	damage, repair := l.Killing(m.Name, m.Member)
+	damage.Hold = 10 * time.Second
+	if err := l.nextStep(ctx, "kill", damage); err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := l.nextStep(ctx, "kill, repair", l.starts(m.name, m)); err != nil {
+	if err := l.nextStep(ctx, "kill, repair", repair); err != nil {
 		return err
 	}
 	if !l.short {
@@ -40,7 +44,7 @@ func (l *lab) killBusiest(ctx context.Context) error {
 		return err
 	}
 	r := after.since(before)
-	l.printf("reactions: %v", r)
+	l.Printf("reactions: %v", r)
 	var own, others int
 	for name := range r.resets {
 		if slices.Contains(users, l.device(name)) {
@@ -49,7 +53,7 @@ func (l *lab) killBusiest(ctx context.Context) error {
 			others++
 		}
 	}
-	l.find(judge.None(l.part, "resets of all devices of another member", total(r.sweeps)-r.sweeps[m.name]))
+	l.find(judge.None(l.part, "resets of all devices of another member", total(r.sweeps)-r.sweeps[m.Name]))
 	l.find(judge.None(l.part, "devices that were reset, and had not used the victim", others))
 	l.note("devices that were reset, and had used it", fmt.Sprint(own))
 	return l.awaitWhole(ctx)
@@ -69,10 +73,10 @@ func (l *lab) judgeReturn(ctx context.Context, began time.Time, farBefore int) e
 		}
 		if elapsed > patience {
 			f.Result = "not in " + patience.String()
-			l.printf("far from their best member: %v", far)
+			l.Printf("far from their best member: %v", far)
 			break
 		}
-		if err := sleep(ctx, sampleEvery); err != nil {
+		if err := faults.Sleep(ctx, sampleEvery); err != nil {
 			return err
 		}
 	}
@@ -86,18 +90,12 @@ func (l *lab) cutOffContinent(ctx context.Context) error {
 	farBefore, _ := l.farAway(placed)
 	machines := names(l.members...)
 	for _, d := range l.devices {
-		machines = append(machines, d.name)
+		machines = append(machines, d.Name)
 	}
 	outside := slices.DeleteFunc(machines, func(name string) bool { return slices.Contains(asiaAndAustralia, name) })
-	damage, repair := l.toggle("Asia and Australia", func(broken bool) {
-		for _, a := range asiaAndAustralia {
-			for _, b := range outside {
-				l.world.Cut(a, b, broken)
-			}
-		}
-	})
-	damage.hold = l.length(time.Minute, 20*time.Second)
-	damage.timed = true
+	damage, repair := l.Cutting("Asia and Australia", asiaAndAustralia, outside)
+	damage.Hold = l.length(time.Minute, 20*time.Second)
+	damage.Timed = true
 	if err := l.nextStep(ctx, "continent", damage); err != nil {
 		return err
 	}

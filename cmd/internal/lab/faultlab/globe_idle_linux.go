@@ -10,6 +10,8 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // usualTimerSlack is the default of Linux. The lab's longer one would hide wake-ups.
@@ -26,11 +28,11 @@ func (l *lab) costs() (all []cost, err error) {
 	for _, m := range l.members {
 		cpu, err := procs.CPU(m.process.PID())
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", m.name, err)
+			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		}
-		l.mu.Lock()
+		l.Lock()
 		bytes := m.bytes
-		l.mu.Unlock()
+		l.Unlock()
 		all = append(all, cost{bytes: float64(bytes), wakeUps: float64(procs.WakeUps(m.process.PID())), cpu: cpu.Seconds()})
 	}
 	return all, nil
@@ -41,7 +43,7 @@ func (l *lab) watchIdle(ctx context.Context) error {
 	// A log counts as idle after a minute. Members report every 15 s then, so the window is a multiple of that.
 	calmDown, window := l.length(65*time.Second, 5*time.Second), l.length(time.Minute, 15*time.Second)
 	l.setQuiet(time.Now().Add(calmDown+window), true)
-	if err := sleep(ctx, calmDown); err != nil {
+	if err := faults.Sleep(ctx, calmDown); err != nil {
 		return err
 	}
 	if err := l.setTimerSlack(usualTimerSlack); err != nil {
@@ -52,7 +54,7 @@ func (l *lab) watchIdle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := sleep(ctx, window); err != nil {
+	if err := faults.Sleep(ctx, window); err != nil {
 		return err
 	}
 	after, err := l.costs()
@@ -78,15 +80,15 @@ func (l *lab) watchIdle(ctx context.Context) error {
 	report("wake-ups a second", "%.0f", 300, func(c cost) float64 { return c.wakeUps })
 	report("CPU, % of a core", "%.2f", 1, func(c cost) float64 { return 100 * c.cpu })
 	l.setQuiet(time.Time{}, false)
-	return l.nextStep(ctx, "idle, end", action{what: "the pings go on", do: func() error { return nil }})
+	return l.nextStep(ctx, "idle, end", faults.Action{What: "the pings go on", Do: func() error { return nil }})
 }
 
 // setQuiet stops the questions of all devices until a time. While they are off, no answers are owed.
 func (l *lab) setQuiet(until time.Time, off bool) {
-	l.change(func() {
+	l.Change(func() {
 		for _, d := range l.devices {
-			d.quietUntil = until
-			d.state.Down = off
+			d.QuietUntil = until
+			d.State.Down = off
 		}
 	})
 }
@@ -96,12 +98,12 @@ func (l *lab) setTimerSlack(slack time.Duration) error {
 	for _, m := range l.members {
 		threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", m.process.PID()))
 		if err != nil {
-			return fmt.Errorf("list the threads of %s: %w", m.name, err)
+			return fmt.Errorf("list the threads of %s: %w", m.Name, err)
 		}
 		for _, thread := range threads {
 			err := os.WriteFile("/proc/"+thread.Name()+"/timerslack_ns", strconv.AppendInt(nil, slack.Nanoseconds(), 10), 0o600)
 			if err != nil && !os.IsNotExist(err) {
-				return fmt.Errorf("set the timer slack of %s: %w", m.name, err)
+				return fmt.Errorf("set the timer slack of %s: %w", m.Name, err)
 			}
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // The jobs of an operator. Each is a step, so the rules for pings and names judge it.
@@ -16,7 +18,7 @@ import (
 // job runs a step, and notes how long the work took.
 func (l *lab) job(ctx context.Context, name, what string, work func() error) error {
 	var took time.Duration
-	err := l.nextStep(ctx, name, action{what: what, do: func() error {
+	err := l.nextStep(ctx, name, faults.Action{What: what, Do: func() error {
 		began := time.Now()
 		defer func() { took = time.Since(began) }()
 		return work()
@@ -30,7 +32,7 @@ func (l *lab) job(ctx context.Context, name, what string, work func() error) err
 // joinUnderPings grows the one member that the devices know to two clusters of six.
 func (l *lab) joinUnderPings(ctx context.Context) error {
 	for _, m := range l.members[1:] {
-		if err := l.job(ctx, "join", m.name+" joins "+m.cluster, func() error { return l.joinAndServe(ctx, m) }); err != nil {
+		if err := l.job(ctx, "join", m.Name+" joins "+m.Cluster, func() error { return l.joinAndServe(ctx, m) }); err != nil {
 			return err
 		}
 	}
@@ -41,7 +43,7 @@ func (l *lab) joinAndServe(ctx context.Context, m *member) error {
 	if err := l.addToCluster(ctx, m); err != nil {
 		return err
 	}
-	return retry(ctx, time.Minute, func() error { return m.isUp(ctx) })
+	return faults.Retry(ctx, time.Minute, func() error { return m.isUp(ctx) })
 }
 
 // upgradeBoth gives Alice the next program. Bob must follow by himself.
@@ -51,13 +53,13 @@ func (l *lab) upgradeBoth(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return retry(ctx, time.Minute, func() error { return l.isUpgraded(ctx, alice) })
+		return faults.Retry(ctx, time.Minute, func() error { return l.isUpgraded(ctx, alice) })
 	})
 	if err != nil {
 		return err
 	}
 	err = l.job(ctx, "upgrade", "Bob follows", func() error {
-		return retry(ctx, 10*time.Minute, func() error { return l.isUpgraded(ctx, bob) })
+		return faults.Retry(ctx, 10*time.Minute, func() error { return l.isUpgraded(ctx, bob) })
 	})
 	if err != nil {
 		return err
@@ -68,7 +70,7 @@ func (l *lab) upgradeBoth(ctx context.Context) error {
 
 // isUpgraded returns an error unless each member of a cluster has kept a new program.
 func (l *lab) isUpgraded(ctx context.Context, cluster string) error {
-	if err := sleep(ctx, sampleEvery); err != nil { // the status asks all members
+	if err := faults.Sleep(ctx, sampleEvery); err != nil { // the status asks all members
 		return err
 	}
 	status, err := l.cluster(cluster)[0].admin.UpgradeStatus(ctx)
@@ -94,8 +96,12 @@ func (l *lab) restoreAlice(ctx context.Context) error {
 	if _, err := l.operate(ctx, first, "backup", "status"); err != nil {
 		return err
 	}
-	err := l.nextStep(ctx, "restore, loss", action{what: alice, hold: noticed, do: func() error {
-		err := l.killMembers(members...)
+	err := l.nextStep(ctx, "restore, loss", faults.Action{What: alice, Hold: faults.Noticed, Do: func() error {
+		var lost []*faults.Member
+		for _, m := range members {
+			lost = append(lost, m.Member)
+		}
+		err := l.Kill(lost...)
 		for _, m := range members {
 			err = errors.Join(err, os.Rename(m.dir, m.dir+".lost"))
 		}
@@ -104,15 +110,15 @@ func (l *lab) restoreAlice(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = l.job(ctx, "restore", first.name+" is restored from Bob", func() error {
+	err = l.job(ctx, "restore", first.Name+" is restored from Bob", func() error {
 		source := fmt.Sprintf("%v:%d", l.cluster(bob)[0].site.IPv4(), clusterPort)
 		if _, err := l.operate(ctx, first, append([]string{"restore", source, "--recovery-key", key, "--yes"}, first.flags()...)...); err != nil {
 			return err
 		}
-		if err := l.startMember(first); err != nil {
+		if err := l.Start(first.Member); err != nil {
 			return err
 		}
-		return retry(ctx, time.Minute, func() error { return first.isUp(ctx) })
+		return faults.Retry(ctx, time.Minute, func() error { return first.isUp(ctx) })
 	})
 	if err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/cities"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // On the globe, each machine has the name of its city.
@@ -22,10 +24,10 @@ const (
 
 // globeMembers returns a member in each city of Alice and Bob. The seed chooses the founders, which lead first. Those of seed 1 are the
 // worst leaders.
-func globeMembers(seed uint64) (plans []memberPlan) {
+func globeMembers(seed uint64) (plans []faults.MemberPlan) {
 	add := func(cluster string, names ...string) {
 		for i := range names {
-			plans = append(plans, memberPlan{name: names[(seed+uint64(i))%uint64(len(names))], cluster: cluster})
+			plans = append(plans, faults.MemberPlan{Name: names[(seed+uint64(i))%uint64(len(names))], Cluster: cluster})
 		}
 	}
 	add(alice, "amsterdam", "johannesburg", "newyork", "saopaulo", "sanfrancisco", "singapore")
@@ -37,26 +39,26 @@ func globeMembers(seed uint64) (plans []memberPlan) {
 var lastMile = &internet.Place{Line: 5}
 
 // Steering is judged by the twelve devices behind strict NATs, whose pings are relayed. The others have direct paths, and must keep them.
-var globeDevices = []devicePlan{
-	{name: "tirana", nat: internet.Strict, ipv4: lastMile, pings: "stockholm"},
-	{name: "stockholm", nat: internet.Strict, ipv4: lastMile},
-	{name: "chicago", nat: internet.Strict, ipv4: lastMile, pings: "seattle", names: true},
-	{name: "seattle", nat: internet.Strict, ipv4: lastMile},
-	{name: "seoul", nat: internet.Strict, ipv4: lastMile, pings: "melbourne"},
-	{name: "melbourne", nat: internet.Strict, ipv4: lastMile},
-	{name: "buenosaires", nat: internet.Strict, ipv4: lastMile, pings: "lisbon"},
-	{name: "lisbon", nat: internet.Strict, ipv4: lastMile},
-	{name: "jakarta", nat: internet.Strict, ipv4: lastMile, pings: "capetown", names: true},
-	{name: "capetown", nat: internet.Strict, ipv4: lastMile},
-	{name: "miami", nat: internet.Strict, ipv4: lastMile, pings: "newdelhi"},
-	{name: "newdelhi", nat: internet.Strict, ipv4: lastMile},
-	{name: "london", nat: internet.Ordinary, ipv4: lastMile, pings: "boston"},
-	{name: "boston", nat: internet.Ordinary, ipv4: lastMile},
-	{name: "osaka", nat: internet.Ordinary, ipv4: lastMile, pings: "auckland"},
-	{name: "auckland", nat: internet.Ordinary, ipv4: lastMile},
+var globeDevices = []faults.DevicePlan{
+	{Name: "tirana", NAT: internet.Strict, IPv4: lastMile, Pings: "stockholm"},
+	{Name: "stockholm", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "chicago", NAT: internet.Strict, IPv4: lastMile, Pings: "seattle", Names: true},
+	{Name: "seattle", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "seoul", NAT: internet.Strict, IPv4: lastMile, Pings: "melbourne"},
+	{Name: "melbourne", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "buenosaires", NAT: internet.Strict, IPv4: lastMile, Pings: "lisbon"},
+	{Name: "lisbon", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "jakarta", NAT: internet.Strict, IPv4: lastMile, Pings: "capetown", Names: true},
+	{Name: "capetown", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "miami", NAT: internet.Strict, IPv4: lastMile, Pings: "newdelhi"},
+	{Name: "newdelhi", NAT: internet.Strict, IPv4: lastMile},
+	{Name: "london", NAT: internet.Ordinary, IPv4: lastMile, Pings: "boston"},
+	{Name: "boston", NAT: internet.Ordinary, IPv4: lastMile},
+	{Name: "osaka", NAT: internet.Ordinary, IPv4: lastMile, Pings: "auckland"},
+	{Name: "auckland", NAT: internet.Ordinary, IPv4: lastMile},
 }
 
-func isRelayed(d *device) bool { return d.nat == internet.Strict }
+func isRelayed(d *device) bool { return d.NAT == internet.Strict }
 
 // asiaAndAustralia has one member of Alice and two of Bob.
 var asiaAndAustralia = []string{"singapore", "tokyo", "sydney", "seoul", "melbourne", "jakarta", "newdelhi", "osaka", "auckland"}
@@ -91,7 +93,7 @@ func (d *distances) roundTrip(from, to string) time.Duration {
 // byDistance returns members in the order of their round trips to a machine.
 func (d *distances) byDistance(from string, members []*member) []*member {
 	return slices.SortedFunc(slices.Values(members), func(m, n *member) int {
-		return cmp.Compare(d.roundTrip(from, m.name), d.roundTrip(from, n.name))
+		return cmp.Compare(d.roundTrip(from, m.Name), d.roundTrip(from, n.Name))
 	})
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // part is one measurement on the globe.
@@ -112,15 +114,15 @@ func (l *lab) startGlobe(ctx context.Context) (err error) {
 func (l *lab) find(f judge.Finding) {
 	f.Part = l.part
 	l.result.Findings = append(l.result.Findings, f)
-	l.printf("%s: %s: %s", f.Part, f.What, f.Result)
+	l.Printf("%s: %s: %s", f.Part, f.What, f.Result)
 }
 
 // note records a figure that has no goal.
 func (l *lab) note(what, result string) { l.find(judge.Finding{What: what, Result: result}) }
 
 // nextStep runs an action as a step with a number of its own.
-func (l *lab) nextStep(ctx context.Context, name string, a action) error {
-	return l.step(ctx, len(l.result.Steps)+1, name, a)
+func (l *lab) nextStep(ctx context.Context, name string, a faults.Action) error {
+	return l.Step(ctx, len(l.Steps)+1, name, a)
 }
 
 // loadAverage returns the load of the last minute, with which all times have to be read.

@@ -20,13 +20,13 @@ func TestGlobeIsInTheTable(t *testing.T) {
 	}
 	var machines []string
 	for _, m := range globeMembers(5) {
-		machines = append(machines, m.name)
-		if got := d.table[d.cities[m.name]].Cluster; got != m.cluster {
-			t.Errorf("%s is a member of %s, but the table has it in %q", m.name, m.cluster, got)
+		machines = append(machines, m.Name)
+		if got := d.table[d.cities[m.Name]].Cluster; got != m.Cluster {
+			t.Errorf("%s is a member of %s, but the table has it in %q", m.Name, m.Cluster, got)
 		}
 	}
 	for _, plan := range globeDevices {
-		machines = append(machines, plan.name)
+		machines = append(machines, plan.Name)
 	}
 	if got := len(slices.Compact(slices.Sorted(slices.Values(machines)))); got != 12+len(globeDevices) {
 		t.Errorf("%d different machines: %v", got, machines)
@@ -35,32 +35,6 @@ func TestGlobeIsInTheTable(t *testing.T) {
 	for _, name := range named {
 		if _, found := d.cities[name]; !found || !slices.Contains(machines, name) {
 			t.Errorf("%s is not a machine in a city of the table", name)
-		}
-	}
-}
-
-func TestImpair(t *testing.T) {
-	began := time.Unix(1000, 0)
-	weather := []impairment{
-		{from: []string{"a"}, to: []string{"b"}, oneWay: true, loss: 0.3},
-		{from: []string{"b"}, loss: 0.1},
-		{from: []string{"c"}, to: []string{"d"}, queue: time.Second, began: began},
-	}
-	for _, c := range []struct {
-		from, to string
-		after    time.Duration
-		loss     float64
-		queued   time.Duration
-	}{
-		{"a", "b", 0, 0.3, 0},
-		{"b", "a", 0, 0.1, 0},
-		{"d", "b", 0, 0.1, 0},
-		{"a", "c", time.Minute, 0, 0},
-		{"c", "d", time.Second, 0, 250 * time.Millisecond},
-		{"d", "c", time.Minute, 0, time.Second},
-	} {
-		if loss, queued := impair(weather, c.from, c.to, began.Add(c.after)); loss != c.loss || queued != c.queued {
-			t.Errorf("%+v: got loss %v, queued %v", c, loss, queued)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
 	"github.com/rootd/rootd/transport/admin"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 const (
@@ -36,7 +38,7 @@ func (l *lab) placement(ctx context.Context) placement {
 		for _, peer := range peers {
 			for _, path := range peer.Paths {
 				if m := l.memberAt(path.endpoint().Addr()); m != nil && path.Preferred {
-					all[use{d, m.cluster}] = m
+					all[use{d, m.Cluster}] = m
 				}
 			}
 		}
@@ -66,14 +68,14 @@ func (l *lab) farAway(p placement) (far []string, judged int) {
 			continue
 		}
 		judged++
-		name := u.device.name
+		name := u.device.Name
 		if m == nil {
 			far = append(far, fmt.Sprintf("%s at no member of %s", name, u.cluster))
 			continue
 		}
 		best := l.distances.byDistance(name, l.cluster(u.cluster))[0]
-		if excess := l.distances.roundTrip(name, m.name) - l.distances.roundTrip(name, best.name); excess > judge.NearEnough {
-			far = append(far, fmt.Sprintf("%s at %s (+%d ms)", name, m.name, excess.Milliseconds()))
+		if excess := l.distances.roundTrip(name, m.Name) - l.distances.roundTrip(name, best.Name); excess > judge.NearEnough {
+			far = append(far, fmt.Sprintf("%s at %s (+%d ms)", name, m.Name, excess.Milliseconds()))
 		}
 	}
 	slices.Sort(far)
@@ -105,7 +107,7 @@ func (l *lab) watchSteering(ctx context.Context) error {
 	allNearSince := "never"
 	for _, due := range reportTimes(l.length(l.watchFor, time.Minute)) {
 		for time.Since(began) < due {
-			if err := sleep(ctx, min(sampleEvery, due-time.Since(began))); err != nil {
+			if err := faults.Sleep(ctx, min(sampleEvery, due-time.Since(began))); err != nil {
 				return err
 			}
 			now := l.placement(ctx)
@@ -122,13 +124,13 @@ func (l *lab) watchSteering(ctx context.Context) error {
 				allNearSince = time.Since(began).Round(time.Second).String()
 			}
 			last = now
-			fmt.Fprintf(l.diary, "%s far from their best member: %s\n", time.Now().Format(clockFormat), strings.Join(far, ", "))
+			fmt.Fprintf(l.diary, "%s far from their best member: %s\n", time.Now().Format(faults.ClockFormat), strings.Join(far, ", "))
 		}
 		l.find(judge.Near(l.part, due, judged-len(far), judged, l.positions == exactPositions))
 	}
 	l.note("all are that near from", allNearSince)
 	if len(far) > 0 {
-		l.printf("far from their best member: %s", strings.Join(far, ", "))
+		l.Printf("far from their best member: %s", strings.Join(far, ", "))
 	}
 	l.note("moves of all devices; after the first 2m0s", fmt.Sprintf("%d; %d", moves, lateMoves))
 	l.judgePing(l.device("tirana"))
@@ -144,16 +146,16 @@ func (l *lab) watchSteering(ctx context.Context) error {
 
 // judgePing compares the last pings of a device with the shortest way through one member.
 func (l *lab) judgePing(from *device) {
-	to := l.device(from.pings)
+	to := l.device(from.Pings)
 	through := func(m *member) time.Duration {
-		lastMiles := 2 * from.ipv4.Delay(*to.ipv4)
-		return lastMiles + l.distances.roundTrip(from.name, m.name) + l.distances.roundTrip(to.name, m.name)
+		lastMiles := 2 * from.IPv4.Delay(*to.IPv4)
+		return lastMiles + l.distances.roundTrip(from.Name, m.Name) + l.distances.roundTrip(to.Name, m.Name)
 	}
 	best := through(l.members[0])
 	for _, m := range l.members {
 		best = min(best, through(m))
 	}
-	f := judge.Finding{What: fmt.Sprintf("median ping from %s to %s", from.name, to.name), Result: "no answer", Missed: true}
+	f := judge.Finding{What: fmt.Sprintf("median ping from %s to %s", from.Name, to.Name), Result: "no answer", Missed: true}
 	f.Goal = fmt.Sprintf("%s; the best way has %s", milliseconds(best+pingMargin), milliseconds(best))
 	if median, found := l.medianRoundTrip(from); found {
 		f.Result = milliseconds(median)
@@ -168,7 +170,7 @@ func milliseconds(d time.Duration) string {
 
 // voters returns the leader of a cluster and its other voters.
 func (l *lab) voters(ctx context.Context, cluster string) (leader *member, others []*member, err error) {
-	err = retry(ctx, 30*time.Second, func() error {
+	err = faults.Retry(ctx, 30*time.Second, func() error {
 		list, err := l.memberList(ctx, cluster)
 		if err != nil {
 			return err
@@ -178,7 +180,7 @@ func (l *lab) voters(ctx context.Context, cluster string) (leader *member, other
 			return fmt.Errorf("%s has no leader", cluster)
 		}
 		for _, m := range list.Members {
-			if m.Role != admin.RoleNonvoter && m.Name != leader.name {
+			if m.Role != admin.RoleNonvoter && m.Name != leader.Name {
 				others = append(others, l.member(m.Name))
 			}
 		}
@@ -197,7 +199,7 @@ func (l *lab) judgeLeader(ctx context.Context, cluster string) (judge.Finding, e
 		var roundTrips []time.Duration
 		for _, m := range candidates {
 			if m != leader {
-				roundTrips = append(roundTrips, l.distances.roundTrip(leader.name, m.name))
+				roundTrips = append(roundTrips, l.distances.roundTrip(leader.Name, m.Name))
 			}
 		}
 		return judge.QuorumRoundTrip(roundTrips, len(others)+1)
@@ -211,15 +213,15 @@ func (l *lab) judgeLeader(ctx context.Context, cluster string) (judge.Finding, e
 	}
 	return judge.Finding{
 		What:   fmt.Sprintf("leader of %s, and its round trip to a quorum of %d voters", cluster, len(others)+1),
-		Result: leader.name + ", " + milliseconds(present),
-		Goal:   fmt.Sprintf("within %v of %s, %s", judge.NearEnough, best.name, milliseconds(shortest)),
+		Result: leader.Name + ", " + milliseconds(present),
+		Goal:   fmt.Sprintf("within %v of %s, %s", judge.NearEnough, best.Name, milliseconds(shortest)),
 		Missed: present > shortest+judge.NearEnough,
 	}, nil
 }
 
 // awaitLeaders waits until both clusters have placed their leaders, because that is an election, too. It gives up after two minutes.
 func (l *lab) awaitLeaders(ctx context.Context) {
-	_ = retry(ctx, 2*time.Minute, func() error { // the part "steering" reports a leader that stays at a bad place
+	_ = faults.Retry(ctx, 2*time.Minute, func() error { // the part "steering" reports a leader that stays at a bad place
 		for _, cluster := range []string{alice, bob} {
 			if f, err := l.judgeLeader(ctx, cluster); err != nil || f.Missed {
 				return errors.Join(err, fmt.Errorf("%s: %s", f.What, f.Result))

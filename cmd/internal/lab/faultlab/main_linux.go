@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 const usage = `faultlab builds a small internet in network namespaces, deals faults to clusters of rootd, and judges by the pings and names that
@@ -41,7 +43,7 @@ type options struct {
 	clients  []string
 	seeds    []uint64
 	count    int
-	deck     []fault
+	deck     []faults.Fault
 	only     string
 	clusters int
 	wait     time.Duration
@@ -175,7 +177,7 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, err
 	}
 	if o.calm == 0 && o.restarts == 0 && o.nats == 0 && !o.onGlobe() {
-		o.deck, err = o.chooseFaults(o.only)
+		o.deck, err = faults.Choose(o.only, o.lacks)
 	}
 	return o, err
 }
@@ -247,8 +249,8 @@ func printHelp(w io.Writer, flags *flag.FlagSet) {
 	flags.SetOutput(w)
 	flags.PrintDefaults()
 	fmt.Fprint(w, "\nFaults:\n")
-	for _, f := range faults {
-		fmt.Fprintf(w, "  %-21s %s\n", f.name, f.about)
+	for _, f := range faults.All() {
+		fmt.Fprintf(w, "  %-21s %s\n", f.Name, f.About)
 	}
 	fmt.Fprint(w, "\nParts of the globe:\n")
 	for _, p := range parts {
@@ -306,30 +308,15 @@ func (o *options) findPrograms(clients []string) (err error) {
 	return nil
 }
 
-// chooseFaults returns the named faults. Without names, it returns all that this lab can deal.
-func (o *options) chooseFaults(names string) (deck []fault, err error) {
-	if names == "" {
-		return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return o.lacks(f.needs) != "" }), nil
-	}
-	for name := range strings.SplitSeq(names, ",") {
-		i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
-		if i < 0 {
-			return nil, fmt.Errorf("there is no fault %q", name)
-		}
-		if lacks := o.lacks(faults[i].needs); lacks != "" {
-			return nil, fmt.Errorf("the fault %s needs %s", name, lacks)
-		}
-		deck = append(deck, faults[i])
-	}
-	return deck, nil
-}
-
-func (o *options) lacks(n need) string {
+// lacks returns what this lab lacks of some needs, or "".
+func (o *options) lacks(n faults.Need) string {
 	switch {
-	case (n == needsBob || n == needsRealClientsAndBob) && o.clusters < 2:
+	case n&faults.NeedsBob != 0 && o.clusters < 2:
 		return "two clusters"
-	case (n == needsRealClients || n == needsRealClientsAndBob || n == needsIsland) && len(o.clients) == 0:
+	case n&(faults.NeedsWholeClients|faults.NeedsIsland) != 0 && len(o.clients) == 0:
 		return "real clients"
+	case n&faults.NeedsOffice != 0:
+		return "a gateway with many users, which only make replay has"
 	}
 	return ""
 }

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 func TestParseSeeds(t *testing.T) {
@@ -125,7 +127,7 @@ func TestDeck(t *testing.T) {
 		{"-calm 1h", "kill", false},
 	} {
 		deck := mustParse(t, strings.Fields(c.line)...).deck
-		if got := slices.ContainsFunc(deck, func(f fault) bool { return f.name == c.fault }); got != c.want {
+		if got := slices.ContainsFunc(deck, func(f faults.Fault) bool { return f.Name == c.fault }); got != c.want {
 			t.Errorf("%q deals %s: %v, want %v", c.line, c.fault, got, c.want)
 		}
 	}
@@ -134,7 +136,7 @@ func TestDeck(t *testing.T) {
 // The process of a seed gets its options from args, and a failure prints them as the command that repeats it.
 func TestArgsRepeatASeed(t *testing.T) {
 	withPrograms(t)
-	sameFault := cmp.Comparer(func(a, b fault) bool { return a.name == b.name })
+	sameFault := cmp.Comparer(func(a, b faults.Fault) bool { return a.Name == b.Name })
 	for _, line := range []string{
 		"", "-count 3 -faults kill,stop -clusters 1 -wait 1m -warm-up 2s", "-calm 1h bin/client", "-restarts 300 bin/client",
 		"-globe weather,goals -positions wrong -watch 20m -weather 5m", "-globe jobs -short -next bin/rootd bin/client",
@@ -153,9 +155,9 @@ func TestHelpListsAllFaults(t *testing.T) {
 	if _, err := parse([]string{"-help"}, &help); !errors.Is(err, flag.ErrHelp) {
 		t.Fatal(err)
 	}
-	for _, f := range faults {
-		if !strings.Contains(help.String(), "  "+f.name+" ") {
-			t.Errorf("the help lacks %s", f.name)
+	for _, f := range faults.All() {
+		if !strings.Contains(help.String(), "  "+f.Name+" ") {
+			t.Errorf("the help lacks %s", f.Name)
 		}
 	}
 }

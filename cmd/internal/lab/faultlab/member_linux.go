@@ -3,52 +3,50 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
-	"github.com/rootd/rootd/cmd/internal/lab/judge"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // member is a machine that runs rootd.
 type member struct {
-	memberPlan
+	*faults.Member
 	site     *internet.Site
 	machine  *internet.Machine // that of the site, unless it is behind a router
 	dir      string
 	log      io.Writer
 	endpoint netip.Addr // the IPv4 address that it publishes
 	spare    netip.Addr // an IPv4 address that it has, but does not publish
-	state    *judge.Member
 	process  *procs.Process
 	admin    *admin.Client // costs far less than a start of rootctl
-	bytes    int           // of the IP packets that it has sent and received; guarded by lab.mu
+	bytes    int           // of the IP packets that it has sent and received; guarded by the lock of the lab
 }
 
 func (l *lab) addMembers(ctx context.Context) error {
-	plans := memberPlans
+	plans := faults.MemberPlans()
 	if l.onGlobe() {
 		plans = globeMembers(l.seed)
 	}
 	for _, plan := range plans {
-		if !l.has(plan.cluster) {
+		if !l.has(plan.Cluster) {
 			continue
 		}
-		site, err := l.internet.AddSite(ctx, plan.name, plan.place, plan.place)
+		site, err := l.internet.AddSite(ctx, plan.Name, plan.Place, plan.Place)
 		if err != nil {
 			return err
 		}
-		m := &member{memberPlan: plan, site: site, machine: site.Machine, dir: filepath.Join(l.dir, plan.name), endpoint: site.IPv4()}
+		m := &member{Member: l.AddMember(plan), site: site, machine: site.Machine, dir: filepath.Join(l.dir, plan.Name), endpoint: site.IPv4()}
 		if err := m.connect(ctx); err != nil {
 			return err
 		}
@@ -57,8 +55,6 @@ func (l *lab) addMembers(ctx context.Context) error {
 		}
 		m.admin = admin.NewClient(filepath.Join(m.dir, "admin.sock"))
 		m.admin.Timeout = 2 * time.Second
-		m.state = &judge.Member{Cluster: plan.cluster, Down: true}
-		l.world.Members[m.name] = m.state
 		l.members = append(l.members, m)
 	}
 	return nil
@@ -66,7 +62,7 @@ func (l *lab) addMembers(ctx context.Context) error {
 
 // connect puts the server at home behind its router. Other members get their spare address.
 func (m *member) connect(ctx context.Context) (err error) {
-	if m.cluster != home {
+	if m.Cluster != home {
 		m.spare, err = m.site.AddIPv4(ctx)
 		return err
 	}
@@ -81,7 +77,7 @@ func (m *member) connect(ctx context.Context) (err error) {
 // cluster returns the members of a cluster, the founder first.
 func (l *lab) cluster(name string) (members []*member) {
 	for _, m := range l.members {
-		if m.cluster == name {
+		if m.Cluster == name {
 			members = append(members, m)
 		}
 	}
@@ -90,7 +86,7 @@ func (l *lab) cluster(name string) (members []*member) {
 
 func (l *lab) member(name string) *member {
 	for _, m := range l.members {
-		if m.name == name {
+		if m.Name == name {
 			return m
 		}
 	}
@@ -109,9 +105,9 @@ func (l *lab) memberAt(address netip.Addr) *member {
 
 // living returns those of some members that are not down.
 func (l *lab) living(members []*member) []*member {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m.state.Down })
+	l.Lock()
+	defer l.Unlock()
+	return slices.DeleteFunc(slices.Clone(members), func(m *member) bool { return m.State.Down })
 }
 
 // rootctl runs a command on a member.
@@ -121,7 +117,7 @@ func (l *lab) rootctl(ctx context.Context, m *member, args ...string) ([]byte, e
 
 // operate runs a command on a member, and repeats it while the cluster is not ready for it.
 func (l *lab) operate(ctx context.Context, m *member, args ...string) (out []byte, err error) {
-	err = retry(ctx, time.Minute, func() error {
+	err = faults.Retry(ctx, time.Minute, func() error {
 		out, err = l.rootctl(ctx, m, args...)
 		return err
 	})
@@ -153,7 +149,7 @@ func (l *lab) addToCluster(ctx context.Context, m *member) error {
 	if err := l.configure(m); err != nil {
 		return err
 	}
-	return l.startMember(m)
+	return l.Start(m.Member)
 }
 
 // awaitClusters waits until the clusters have all their members, and the planet lists them.
@@ -161,12 +157,12 @@ func (l *lab) awaitClusters(ctx context.Context) error {
 	if err := l.awaitWhole(ctx); err != nil {
 		return err
 	}
-	return retry(ctx, 3*time.Minute, l.planetIsComplete)
+	return faults.Retry(ctx, 3*time.Minute, l.planetIsComplete)
 }
 
 // flags returns the name and the endpoints, as init, join and restore take them.
 func (m *member) flags() []string {
-	flags := []string{"--name", m.name}
+	flags := []string{"--name", m.Name}
 	for _, endpoint := range m.endpoints() {
 		flags = append(flags, "--endpoint", endpoint.String())
 	}
@@ -175,12 +171,12 @@ func (m *member) flags() []string {
 
 // enrol makes the data directory of a member.
 func (l *lab) enrol(ctx context.Context, m *member) error {
-	founder := l.cluster(m.cluster)[0]
+	founder := l.cluster(m.Cluster)[0]
 	args := m.flags()
 	if m == founder {
-		args = append(args, "--cluster", m.cluster)
+		args = append(args, "--cluster", m.Cluster)
 	}
-	if m == founder && m.cluster != bob {
+	if m == founder && m.Cluster != bob {
 		_, err := l.rootctl(ctx, m, append([]string{"init"}, args...)...)
 		return err
 	}
@@ -196,7 +192,7 @@ func (l *lab) enrol(ctx context.Context, m *member) error {
 	}
 	var created struct{ Token string }
 	if err := json.Unmarshal(out, &created); err != nil {
-		return fmt.Errorf("read the join token of %s: %w", issuer.name, err)
+		return fmt.Errorf("read the join token of %s: %w", issuer.Name, err)
 	}
 	_, err = l.operate(ctx, m, append([]string{"join", created.Token, "--yes", "--wait", "0"}, args...)...)
 	return err
@@ -204,7 +200,7 @@ func (l *lab) enrol(ctx context.Context, m *member) error {
 
 func (m *member) endpoints() []netip.AddrPort {
 	all := []netip.AddrPort{netip.AddrPortFrom(m.endpoint, clientPort)}
-	if m.cluster != home {
+	if m.Cluster != home {
 		all = append(all, netip.AddrPortFrom(m.site.IPv6(), clientPort))
 	}
 	return all
@@ -242,19 +238,6 @@ func (l *lab) startMember(m *member) (err error) {
 		args = append(args, "-relay-prediction-ports", "off")
 	}
 	m.process, err = m.machine.Start(m.log, l.rootd, args...)
-	l.change(func() { m.state.Down = false })
-	return err
-}
-
-// killMembers ends members at the same moment.
-func (l *lab) killMembers(members ...*member) (err error) {
-	for _, m := range members {
-		l.change(func() { m.state.Down = true })
-		err = errors.Join(err, m.machine.Signal(syscall.SIGKILL))
-	}
-	for _, m := range members {
-		m.process.Kill()
-	}
 	return err
 }
 
@@ -277,7 +260,7 @@ func (l *lab) planetIsComplete() error {
 	for _, m := range l.fleet() {
 		for _, endpoint := range m.endpoints() {
 			if !listed[endpoint] {
-				return fmt.Errorf("the planet lacks %v of %s", endpoint, m.name)
+				return fmt.Errorf("the planet lacks %v of %s", endpoint, m.Name)
 			}
 		}
 	}

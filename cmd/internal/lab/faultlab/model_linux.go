@@ -24,6 +24,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // Without real clients, each device runs a process of the lab in their place. It reads the same home directory, and connects a
@@ -105,9 +107,9 @@ func (m *model) listRoots(w http.ResponseWriter, _ *http.Request) {
 }
 
 // findPlan returns the plan of a device, and its index in its layout.
-func findPlan(name string) (plan devicePlan, index int, err error) {
-	for _, layout := range [][]devicePlan{devicePlans, globeDevices} {
-		index = slices.IndexFunc(layout, func(p devicePlan) bool { return p.name == name })
+func findPlan(name string) (plan faults.DevicePlan, index int, err error) {
+	for _, layout := range [][]faults.DevicePlan{faults.DevicePlans(), globeDevices} {
+		index = slices.IndexFunc(layout, func(p faults.DevicePlan) bool { return p.Name == name })
 		if index >= 0 {
 			return layout[index], index, nil
 		}
@@ -139,7 +141,7 @@ func (m *model) readHome(index int) (o client.Options, err error) {
 		return o, err
 	}
 	o.Networks = []uint64{uint64(m.network)}
-	ids, err := client.ReadIdentities(strings.NewReader(identities), max(len(devicePlans), len(globeDevices)))
+	ids, err := client.ReadIdentities(strings.NewReader(identities), max(len(faults.DevicePlans()), len(globeDevices)))
 	if err != nil {
 		return o, err
 	}
@@ -160,8 +162,8 @@ func (m *model) savePlanet() (err error) {
 }
 
 // listen opens the usual port and a random one in each family of the device, and returns how many sockets each family has.
-func (m *model) listen(plan devicePlan) (sockets [2]int, err error) {
-	for family, place := range []*internet.Place{plan.ipv4, plan.ipv6} {
+func (m *model) listen(plan faults.DevicePlan) (sockets [2]int, err error) {
+	for family, place := range []*internet.Place{plan.IPv4, plan.IPv6} {
 		if place == nil {
 			continue
 		}
@@ -203,7 +205,7 @@ func (m *model) do(event func()) {
 // keepTime runs the timers of the client until ctx ends.
 func (m *model) keepTime(ctx context.Context) {
 	var nextRequest int64
-	for sleep(ctx, modelTick) == nil {
+	for faults.Sleep(ctx, modelTick) == nil {
 		m.do(func() {
 			m.client.Tick(&m.env)
 			if m.env.Now >= nextRequest {

@@ -13,6 +13,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // natPlan is two devices of which one pings the other.
@@ -49,16 +51,16 @@ var natKinds = map[internet.NAT]string{
 }
 
 // natDevices returns the devices of all pairs. The seed decides which one pings, and whether they are near the same member.
-func natDevices(seed uint64) (plans []devicePlan) {
+func natDevices(seed uint64) (plans []faults.DevicePlan) {
 	for i, pair := range natPlans {
 		turn := uint64(i) + seed
-		var two [2]devicePlan
+		var two [2]faults.DevicePlan
 		for side := range two {
-			place := memberPlans[(turn*uint64(side+1))%3].place
+			place := faults.MemberPlans()[(turn*uint64(side+1))%3].Place
 			place.Line = pair.line
-			two[side] = devicePlan{name: fmt.Sprintf("pair%d%c", i+1, 'a'+side), nat: pair.nats[side], ipv4: &place}
+			two[side] = faults.DevicePlan{Name: fmt.Sprintf("pair%d%c", i+1, 'a'+side), NAT: pair.nats[side], IPv4: &place}
 		}
-		two[turn%2].pings = two[1-turn%2].name
+		two[turn%2].Pings = two[1-turn%2].Name
 		plans = append(plans, two[:]...)
 	}
 	return plans
@@ -110,34 +112,34 @@ func (l *lab) deviceAt(address vl1.Address) *device {
 // tryNATs lets all pairs ping, and notes which of them get a direct path.
 func (l *lab) tryNATs(ctx context.Context) error {
 	for i, d := range l.devices {
-		if flows := natPlans[i/2].flows; flows > 0 && d.nat == internet.Counting {
+		if flows := natPlans[i/2].flows; flows > 0 && d.NAT == internet.Counting {
 			if err := d.startForeignFlows(ctx, flows, rand.New(rand.NewPCG(l.seed, uint64(i)))); err != nil {
 				return err
 			}
 		}
 	}
-	if err := retry(ctx, 2*time.Minute, l.allConfigured); err != nil {
+	if err := faults.Retry(ctx, 2*time.Minute, l.allConfigured); err != nil {
 		return err
 	}
-	if err := sleep(ctx, l.warmUp); err != nil {
+	if err := faults.Sleep(ctx, l.warmUp); err != nil {
 		return err
 	}
 	if err := l.openProbes(); err != nil {
 		return err
 	}
-	l.change(func() {
+	l.Change(func() {
 		l.pinging = true
 		for _, d := range l.devices {
 			d.nats = natTraffic{}
 		}
 	})
-	l.printf("%d pairs ping for %v", len(natPlans), l.nats)
+	l.Printf("%d pairs ping for %v", len(natPlans), l.nats)
 	began := time.Now()
 	go l.ask(ctx)
-	if err := sleep(ctx, l.nats); err != nil {
+	if err := faults.Sleep(ctx, l.nats); err != nil {
 		return err
 	}
-	l.change(func() { l.result.Stalled = l.stalled.Seconds() })
+	l.Change(func() { l.result.Stalled = l.Stalled.Seconds() })
 	for i, plan := range natPlans {
 		l.result.NATs = append(l.result.NATs, l.judgePair(ctx, plan, l.devices[2*i], l.devices[2*i+1]))
 	}
@@ -178,7 +180,7 @@ func (d *device) startForeignFlows(ctx context.Context, perSecond float64, rando
 	go func() {
 		defer conn.Close()
 		nowhere, next := netip.AddrFrom4([4]byte{45, 255, 0, 1}), time.Now()
-		for flow := 0; sleep(ctx, time.Until(next)) == nil; flow++ {
+		for flow := 0; faults.Sleep(ctx, time.Until(next)) == nil; flow++ {
 			_, _ = conn.WriteToUDPAddrPort([]byte{0}, netip.AddrPortFrom(nowhere, uint16(1024+flow%60_000))) // only the NAT's port matters
 			next = next.Add(time.Duration(random.ExpFloat64() / perSecond * float64(time.Second)))
 		}
@@ -188,17 +190,17 @@ func (d *device) startForeignFlows(ctx context.Context, perSecond float64, rando
 
 func (l *lab) judgePair(ctx context.Context, plan natPlan, a, b *device) natPair {
 	pair := natPair{
-		Devices: a.String() + " and " + b.String(), NATs: [2]string{natKinds[a.nat], natKinds[b.nat]},
+		Devices: a.String() + " and " + b.String(), NATs: [2]string{natKinds[a.NAT], natKinds[b.NAT]},
 		Flows: plan.flows, RoundTrip: 4 * plan.line, Predicted: l.otherRoot == "" && !l.noPrediction,
 	}
-	l.mu.Lock()
+	l.Lock()
 	seen, now := [2]natTraffic{a.nats, b.nats}, time.Now()
-	pair.Apart = a.traffic.via != b.traffic.via
-	l.mu.Unlock()
+	pair.Apart = a.Via != b.Via
+	l.Unlock()
 	const lately = 10 * time.Second
 	pair.Direct, pair.Answers = true, true
 	began := seen[0].firstPing
-	if b.pings != "" {
+	if b.Pings != "" {
 		began = seen[1].firstPing
 	}
 	for _, t := range seen {
@@ -216,7 +218,7 @@ func (l *lab) judgePair(ctx context.Context, plan natPlan, a, b *device) natPair
 // shownNAT returns what rootctl device show says about a device and its partner.
 func (l *lab) shownNAT(ctx context.Context, d, partner *device) (shown shownNAT) {
 	var peer *admin.Peer
-	err := retry(ctx, 10*time.Second, func() (err error) {
+	err := faults.Retry(ctx, 10*time.Second, func() (err error) {
 		if peer, err = l.members[0].admin.Peer(ctx, d.address); err == nil && peer.State == admin.PeerUnknown {
 			return errors.New("its member does not answer")
 		}

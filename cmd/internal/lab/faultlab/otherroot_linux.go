@@ -30,7 +30,7 @@ func (l *lab) startOtherRoot() error {
 	}
 	planet.Sign(key)
 	network := id.Address.String() + "000001"
-	l.networks[m.cluster] = network
+	l.networks[m.Cluster] = network
 	type object = map[string]any
 	documents := map[string]object{
 		"local.conf": {"settings": object{"portMappingEnabled": false, "allowTcpFallbackRelay": false, "softwareUpdate": "disable"}},

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // reactions counts what the clusters have done about trouble, real or supposed.
@@ -24,21 +26,21 @@ func (l *lab) countReactions(ctx context.Context) (reactions, error) {
 		sweeps: map[string]int{}, epochs: map[string]int{}, terms: map[string]int{}, resets: map[string]int{}, detours: map[string]int{},
 	}
 	for _, m := range l.living(l.members) {
-		if err := retry(ctx, 30*time.Second, func() error { return r.addMember(ctx, m) }); err != nil {
-			return r, fmt.Errorf("read the counters of %s: %w", m.name, err)
+		if err := faults.Retry(ctx, 30*time.Second, func() error { return r.addMember(ctx, m) }); err != nil {
+			return r, fmt.Errorf("read the counters of %s: %w", m.Name, err)
 		}
 	}
 	for _, cluster := range []string{alice, bob} {
-		if err := retry(ctx, 30*time.Second, func() error { return l.addEpochs(ctx, cluster, r.epochs) }); err != nil {
+		if err := faults.Retry(ctx, 30*time.Second, func() error { return l.addEpochs(ctx, cluster, r.epochs) }); err != nil {
 			return r, fmt.Errorf("list the members of %s: %w", cluster, err)
 		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.Lock()
+	defer l.Unlock()
 	for _, d := range l.devices {
-		r.resets[d.name] = d.traffic.resets
+		r.resets[d.Name] = d.traffic.resets
 		if !isRelayed(d) {
-			r.detours[d.name] = d.traffic.relayedPings
+			r.detours[d.Name] = d.traffic.relayedPings
 		}
 	}
 	return r, nil
@@ -49,8 +51,8 @@ func (r *reactions) addMember(ctx context.Context, m *member) error {
 	if err != nil {
 		return err
 	}
-	r.sweeps[m.name] = values[0]
-	r.terms[m.cluster] = max(r.terms[m.cluster], values[1])
+	r.sweeps[m.Name] = values[0]
+	r.terms[m.Cluster] = max(r.terms[m.Cluster], values[1])
 	return nil
 }
 

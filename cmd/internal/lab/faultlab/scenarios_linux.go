@@ -6,6 +6,8 @@ import (
 	"io"
 	"text/tabwriter"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // calmDevice is what a device did while nothing was broken.
@@ -20,17 +22,17 @@ type calmDevice struct {
 
 // stayCalm deals no faults, and counts what the roots do anyway.
 func (l *lab) stayCalm(ctx context.Context) error {
-	l.change(func() {
+	l.Change(func() {
 		for _, d := range l.devices {
 			d.traffic = traffic{}
 		}
 	})
 	began := time.Now()
-	err := l.step(ctx, 1, "calm", action{what: l.calm.String(), do: func() error { return nil }, hold: l.calm, timed: true})
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	err := l.Step(ctx, 1, "calm", faults.Action{What: l.calm.String(), Do: func() error { return nil }, Hold: l.calm, Timed: true})
+	l.Lock()
+	defer l.Unlock()
 	for _, d := range l.devices {
-		c := calmDevice{Device: d.String(), Uses: d.traffic.root, Nearer: l.nearest(d).cluster, Changes: d.traffic.changes, Idle: d.idle}
+		c := calmDevice{Device: d.String(), Uses: d.traffic.root, Nearer: l.nearest(d).Cluster, Changes: d.traffic.changes, Idle: d.Idle}
 		c.Packets = float64(d.traffic.fromRoots) / time.Since(began).Hours()
 		l.result.Calm = append(l.result.Calm, c)
 	}
@@ -41,7 +43,7 @@ func (l *lab) nearest(d *device) *member {
 	place := d.home.Router.Place4
 	nearest := l.members[0]
 	for _, m := range l.fleet() {
-		if place.Delay(m.place) < place.Delay(nearest.place) {
+		if place.Delay(m.Place) < place.Delay(nearest.Place) {
 			nearest = m
 		}
 	}
@@ -82,20 +84,17 @@ const restartsPerShutOut = 30
 
 // restartBesideGuest restarts a client again and again, while a device that was shut out pings it.
 func (l *lab) restartBesideGuest(ctx context.Context) error {
-	guest := l.anyDevice(isGuest)
-	access := func(out bool) action {
-		return action{what: guest.String(), do: func() error { return l.setAccess(ctx, guest, out) }}
-	}
+	guest := l.Guest()
 	for number := 1; number <= l.restarts; number++ {
 		if number%restartsPerShutOut == 1 {
-			if err := l.step(ctx, number, "shut-out, repair", access(false)); err != nil {
+			if err := l.Step(ctx, number, "shut-out, repair", l.SettingAccess(ctx, guest, false)); err != nil {
 				return err
 			}
-			if err := l.step(ctx, number, "shut-out", access(true)); err != nil {
+			if err := l.Step(ctx, number, "shut-out", l.SettingAccess(ctx, guest, true)); err != nil {
 				return err
 			}
 		}
-		if err := l.step(ctx, number, "restart-beside-shut-out", l.restarting(l.device(guest.pings))); err != nil {
+		if err := l.Step(ctx, number, "restart-beside-shut-out", l.Restarting(l.Device(guest.Pings))); err != nil {
 			return err
 		}
 	}

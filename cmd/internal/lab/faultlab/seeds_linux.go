@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 // runSeeds runs each seed in a process with its own namespaces, and prints their results together.
@@ -105,19 +106,23 @@ func runSeed(ctx context.Context, o options) error {
 		return fmt.Errorf("%w: %w", errUnsupported, err)
 	}
 	seed := o.seeds[0]
-	l := &lab{options: o, seed: seed, dir: o.seedDir(seed), random: rand.New(rand.NewPCG(seed, 0))}
+	l := &lab{options: o, seed: seed, dir: o.seedDir(seed)}
 	diary, err := os.Create(filepath.Join(l.dir, "lab.log"))
 	if err != nil {
 		return err
 	}
 	defer diary.Close()
 	l.diary = diary
-	l.log = io.MultiWriter(diary, os.Stderr)
+	l.Trial = faults.New(faults.Options{
+		Seed: seed, Machines: machines{l}, Wait: o.wait, Log: io.MultiWriter(diary, os.Stderr), Diary: diary,
+		Slow: l.keepState, Broken: l.keepCapture,
+	})
 	l.result = result{Seed: seed, Dir: l.dir, Repeat: os.Args[0] + " " + strings.Join(o.args(seed), " ")}
 	if err := l.run(ctx); err != nil {
 		l.result.Error = err.Error()
-		l.printf("the lab cannot go on: %v", err)
+		l.Printf("the lab cannot go on: %v", err)
 	}
+	l.result.Steps = l.Steps
 	data, err := json.Marshal(l.result)
 	if err != nil {
 		return err
@@ -153,7 +158,7 @@ func (l *lab) run(ctx context.Context) error {
 	if l.nats > 0 {
 		return l.tryNATs(ctx)
 	}
-	l.printf("all devices reach each other; relays:%s", l.routes())
+	l.Printf("all devices reach each other; relays:%s", l.Routes())
 	switch {
 	case l.calm > 0:
 		return l.stayCalm(ctx)

@@ -3,16 +3,17 @@ package main
 import (
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
 func (l *lab) awaitWhole(ctx context.Context) error {
-	if err := retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
+	if err := faults.Retry(ctx, 2*time.Minute, func() error { return l.whole(ctx) }); err != nil {
 		return fmt.Errorf("the clusters are not whole: %w", err)
 	}
 	return nil
@@ -23,22 +24,22 @@ func (l *lab) whole(ctx context.Context) error {
 	for _, m := range l.members {
 		list, err := m.admin.Members(ctx)
 		if err != nil {
-			return fmt.Errorf("%s does not answer: %w", m.name, err)
+			return fmt.Errorf("%s does not answer: %w", m.Name, err)
 		}
-		if list.Leader == "" || len(list.Members) != len(l.cluster(m.cluster)) {
-			return fmt.Errorf("%s has no leader, or lacks a member", m.name)
+		if list.Leader == "" || len(list.Members) != len(l.cluster(m.Cluster)) {
+			return fmt.Errorf("%s has no leader, or lacks a member", m.Name)
 		}
 		voters := 0
 		for _, other := range list.Members {
 			if other.Status != admin.StatusUp {
-				return fmt.Errorf("%s lists %s as %s", m.name, other.Name, other.Status)
+				return fmt.Errorf("%s lists %s as %s", m.Name, other.Name, other.Status)
 			}
 			if other.Role != admin.RoleNonvoter {
 				voters++
 			}
 		}
 		if voters < min(len(list.Members), list.MaxVoters) {
-			return fmt.Errorf("%s lists only %d voters", m.name, voters)
+			return fmt.Errorf("%s lists only %d voters", m.Name, voters)
 		}
 	}
 	return nil
@@ -48,14 +49,14 @@ func (l *lab) whole(ctx context.Context) error {
 func (m *member) isUp(ctx context.Context) error {
 	list, err := m.admin.Members(ctx)
 	if err != nil {
-		return fmt.Errorf("%s does not answer: %w", m.name, err)
+		return fmt.Errorf("%s does not answer: %w", m.Name, err)
 	}
 	for _, listed := range list.Members {
-		if listed.Name == m.name && listed.Status == admin.StatusUp {
+		if listed.Name == m.Name && listed.Status == admin.StatusUp {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s is not up", m.name)
+	return fmt.Errorf("%s is not up", m.Name)
 }
 
 // memberList returns the members of a cluster, as the first of them that answers lists them.
@@ -88,7 +89,7 @@ func (m *member) metrics(ctx context.Context, names ...string) ([]int, error) {
 	return values, nil
 }
 
-// reports returns the problems in the status of all living members, except those that they had before the first fault.
+// reports returns the problems in the status of all living members.
 func (l *lab) reports(ctx context.Context) (all []string) {
 	answers := make(chan []string)
 	for _, m := range l.members {
@@ -98,7 +99,7 @@ func (l *lab) reports(ctx context.Context) (all []string) {
 		all = append(all, <-answers...)
 	}
 	slices.Sort(all)
-	return slices.DeleteFunc(all, func(text string) bool { return l.usual[withoutNumbers(text)] })
+	return all
 }
 
 func (m *member) reports(ctx context.Context) (all []string) {
@@ -107,12 +108,7 @@ func (m *member) reports(ctx context.Context) (all []string) {
 		return nil
 	}
 	for _, text := range slices.Concat(s.Problems, s.Notices) {
-		all = append(all, m.name+": "+text)
+		all = append(all, m.Name+": "+text)
 	}
 	return all
 }
-
-// withoutNumbers lets a report compare equal when only its counts and times differ.
-func withoutNumbers(text string) string { return numbers.ReplaceAllString(text, "") }
-
-var numbers = regexp.MustCompile(`\b[0-9]+`)

@@ -1,17 +1,16 @@
 package main
 
 import (
-	"net/netip"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/transport/vl1"
+
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 )
 
-// traffic is what the internet has seen of a device. It chooses victims, and shows what the client itself has left undone.
+// traffic is what the internet has seen of a device.
 type traffic struct {
-	via       *member // gets its packets for other devices
-	viaIPv6   bool
 	root      string // the cluster that relays its pings
 	changes   int    // of root
 	fromRoots int    // packets
@@ -19,9 +18,6 @@ type traffic struct {
 	relayedPings int // and answers
 	resets       int
 	lastReset    time.Time
-
-	seenAt    netip.Addr // the IPv4 address from which its last packet reached a working member
-	seenSince time.Time  // of the first such packet from there
 }
 
 // resetLength is the time in which a member repeats the packets of one reset.
@@ -53,36 +49,25 @@ func (t *traffic) notePing(cluster string) {
 
 // pass applies the faults of the world to a packet.
 func (l *lab) pass(p *internet.Packet) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	from, to := p.From.Name, p.To.Name
+	l.Lock()
+	defer l.Unlock()
 	l.observe(p)
-	if l.unplugged[from] || l.unplugged[to] || l.world.IsCut(from, to) {
-		return false
+	queued, arrives := l.Pass(&faults.Packet{
+		From: l.machine(p.From.Name), To: l.machine(p.To.Name), Source: p.Source, Destination: p.Destination, UDP: p.UDP,
+	})
+	p.Delay += queued
+	if l.onGlobe() {
+		p.Delay += l.distances.roundTrip(p.From.Name, p.To.Name) / 2
 	}
-	if l.onGlobe() && !l.crossGlobe(p) {
-		return false
+	return arrives
+}
+
+// machine returns the member or device at a site.
+func (l *lab) machine(site string) *faults.Machine {
+	if m := l.member(site); m != nil {
+		return &m.Machine
 	}
-	ipv6 := p.Destination.Addr().Is6()
-	for _, name := range []string{from, to} {
-		d := l.world.Devices[name]
-		if d != nil && (ipv6 && !d.IPv6 || p.UDP && d.NoUDP) {
-			return false
-		}
-	}
-	m := l.world.Members[to]
-	if m == nil {
-		return true
-	}
-	closed := ipv6 && m.Closed6 || !ipv6 && m.Closed4
-	if closed && p.UDP && p.Destination.Port() == clientPort {
-		return false
-	}
-	if d := l.device(from); d != nil && !m.Down && !ipv6 && d.traffic.seenAt != p.Source.Addr() {
-		d.traffic.seenAt = p.Source.Addr()
-		d.traffic.seenSince = time.Now()
-	}
-	return true
+	return &l.device(site).Machine
 }
 
 func (l *lab) observe(p *internet.Packet) {
@@ -113,37 +98,9 @@ func (l *lab) observe(p *internet.Packet) {
 			continue
 		}
 		if len(p.Payload) == pingSize {
-			d.traffic.notePing(m.cluster)
+			d.traffic.notePing(m.Cluster)
 		}
-		d.traffic.via = m
-		d.traffic.viaIPv6 = p.Destination.Addr().Is6()
+		d.Via = m.Member
+		d.ViaIPv6 = p.Destination.Addr().Is6()
 	}
-}
-
-// users returns the devices whose last relayed packet went to a member.
-func (l *lab) users(m *member) (users []*device) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, d := range l.devices {
-		if d.traffic.via == m {
-			users = append(users, d)
-		}
-	}
-	return users
-}
-
-// routes returns which member each device relays through, as "strict1:a1 dual1:a2/6".
-func (l *lab) routes() (text string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, d := range l.devices {
-		if d.traffic.via == nil {
-			continue
-		}
-		text += " " + d.name + ":" + d.traffic.via.name
-		if d.traffic.viaIPv6 {
-			text += "/6"
-		}
-	}
-	return text
 }

@@ -8,17 +8,6 @@ import (
 	"strings"
 )
 
-// NAT is a kind of router.
-type NAT int
-
-const (
-	Ordinary  NAT = iota // keeps the port of the sender
-	Strict               // takes a random port for each destination
-	Counting             // takes the next port for each destination
-	Double               // an ordinary one behind a strict one
-	Forgetful            // a strict one that forgets a UDP connection after 30 s
-)
-
 // Home is a machine behind a router. The router lets in only answers, also for IPv6.
 type Home struct {
 	*Machine

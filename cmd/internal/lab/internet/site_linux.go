@@ -3,22 +3,8 @@ package internet
 import (
 	"context"
 	"fmt"
-	"math"
 	"net/netip"
-	"time"
 )
-
-// Place is a point on a map whose unit is a millisecond of one-way delay.
-type Place struct {
-	X, Y float64
-	Line float64 // the delay of the last mile
-}
-
-// Delay returns the one-way delay between two places.
-func (p Place) Delay(to Place) time.Duration {
-	ms := p.Line + math.Hypot(p.X-to.X, p.Y-to.Y) + to.Line
-	return time.Duration(ms * float64(time.Millisecond))
-}
 
 // Site is a machine with an uplink. Site N owns 45.N.0.0/16 and 2a00:N::/32, because clients treat the ranges for documentation as private.
 type Site struct {

@@ -34,8 +34,13 @@ func (w *World) Cut(a, b string, cut bool) {
 	if w.cuts == nil {
 		w.cuts = map[[2]string]bool{}
 	}
-	w.cuts[[2]string{a, b}] = cut
-	w.cuts[[2]string{b, a}] = cut
+	for _, link := range [][2]string{{a, b}, {b, a}} {
+		if cut {
+			w.cuts[link] = true
+		} else {
+			delete(w.cuts, link) // each packet looks here, and an empty map answers at once
+		}
+	}
 }
 
 // IsCut reports whether the packets between two machines are lost.
