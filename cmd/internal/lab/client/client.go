@@ -24,10 +24,10 @@
 //
 // # What is left out
 //
-// A Client has no certificates, rules or multicast frames in virtual networks: it trusts any frame of a network that both sides have joined.
-// [Membership] models certificates and revocations separately.
+// A Client has no rules, ARP or multicast frames in virtual networks, and checks no signatures. Without [Options.Private], it trusts any
+// frame of a network that both sides have joined.
 //
-// The model also has no bonding, low-bandwidth mode, TCP fallback, moons, or memory-hard validation of other identities. A real client
+// The model also has no bonding, low-bandwidth mode, moons, or memory-hard validation of other identities. A real client
 // accepts an OK for about 8,000 packet IDs; the model accepts one for its last 64 requests.
 package client
 
@@ -37,6 +37,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // Env is the environment of a Client during a call. One Env serves many clients, one after the other.
@@ -51,6 +52,10 @@ type Env struct {
 	Deliver func(c *Client, from vl1.Address, hops uint8, data []byte)
 	// Notice receives the events of a client. May be nil.
 	Notice func(c *Client, n Notice)
+	// Trace sees each packet that a client sends or accepts, in the clear. May be nil.
+	Trace func(c *Client, isSent bool, at netip.AddrPort, p vl1.Packet)
+	// Tunnels is needed by clients with [Options.TCP].
+	Tunnels Tunnels
 
 	// Repeated is set if the frame being delivered equals the previous frame of its sender. See [Options.Repeats].
 	Repeated bool
@@ -88,6 +93,13 @@ type Options struct {
 	Announces bool
 	// Subscribes makes the client send its multicast groups to its roots and controllers once a minute, as real clients do.
 	Subscribes bool
+	// Private makes the client a device of the first of Networks, as a real client is: it keeps a configuration, and exchanges frames
+	// only with devices whose certificates it accepts.
+	Private bool
+	// TCP is how the client uses a TCP relay.
+	TCP TCPMode
+	// Saved is what an earlier run of the client has left. May be nil.
+	Saved *Saved
 	// Agreed are keys that were computed beforehand, so that a load test does not measure its own key agreements.
 	Agreed []AgreedKey
 }
@@ -126,6 +138,9 @@ type Client struct {
 	announces    bool
 	nextAnnounce int64
 	subscribed   *subscriptions // nil without Options.Subscribes
+	joined       *joined        // nil without Options.Private
+	tunnel       *tunnel        // nil without Options.TCP
+	saved        []savedPeer    // that have not been needed since the start
 
 	id       *vl1.SecretIdentity
 	agreed   []AgreedKey
@@ -165,6 +180,15 @@ func New(o Options) (*Client, error) {
 	}
 	if o.Subscribes {
 		c.subscribed = &subscriptions{ipv4: make([]uint32, len(o.Networks))}
+	}
+	if o.Private {
+		c.joined = &joined{network: vl2.NetworkID(o.Networks[0])}
+	}
+	if o.TCP != NoTCP {
+		c.tunnel = &tunnel{mode: o.TCP}
+	}
+	if o.Saved != nil {
+		c.load(o.Saved)
 	}
 	return c, c.adoptRoots()
 }
@@ -238,7 +262,13 @@ func (c *Client) Next() int64 {
 // Tick runs the timers that are due at e.Now. Calling it early is harmless.
 func (c *Client) Tick(e *Env) {
 	if e.Now >= c.nextTick {
+		if c.tunnel != nil && e.Now-c.nextTick > sleptFor {
+			c.tunnel.woke = e.Now
+		}
 		c.tick(e)
+		if c.joined != nil {
+			c.keepConfigured(e)
+		}
 		if c.announces && e.Now >= c.nextAnnounce {
 			c.announce(e)
 		}
@@ -346,6 +376,8 @@ const (
 	Configured
 	// Denied: Peer, a controller, refused a configuration; Value is the code of the error.
 	Denied
+	// PathsReset: Peer, a root, reported the new address At, so the client tests its paths.
+	PathsReset
 )
 
 // Notice is one event inside a client.
@@ -359,6 +391,12 @@ type Notice struct {
 func (e *Env) notice(c *Client, n Notice) {
 	if e.Notice != nil {
 		e.Notice(c, n)
+	}
+}
+
+func (e *Env) trace(c *Client, isSent bool, at netip.AddrPort, p vl1.Packet) {
+	if e.Trace != nil {
+		e.Trace(c, isSent, at, p)
 	}
 }
 

@@ -2,13 +2,16 @@ package client
 
 import (
 	"encoding/binary"
+	"iter"
+	"maps"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Membership models how a real client decides whose frames it accepts in one private network. It is separate from [Client], which trusts
-// every frame. It checks no signatures, and passes no revocations on. The zero value is a client of 1.6.6 or later without a configuration.
+// Membership models how a real client decides whose frames it accepts in one private network. A [Client] with [Options.Private]
+// has one. It checks no signatures. The zero value is a client of 1.6.6 or later without a configuration.
 type Membership struct {
 	// Before166 makes it compare the tuples of certificates by position, as clients before 1.6.6 do.
 	Before166 bool
@@ -22,6 +25,8 @@ type Membership struct {
 type standing struct {
 	tuples    []tuple // of the last certificate that it has taken
 	threshold int64
+	shown     int64 // when a [Client] last sent it its own certificate, ms
+	read      int64 // when a [Client] last read its credentials, ms
 }
 
 type tuple struct{ id, value, maxDelta uint64 }
@@ -76,16 +81,44 @@ func (m *Membership) Credentials() []byte {
 
 // Revoke reads a NETWORK_CREDENTIALS of the controller, which has only revocations. now is in ms.
 func (m *Membership) Revoke(now int64, payload []byte) {
-	const header, size = 7, 152
-	if now-m.credentials < credentialsEvery || len(payload) < header {
+	if now-m.credentials < credentialsEvery || len(payload) < beforeRevocations {
 		return
 	}
 	m.credentials = now
-	for b := payload[header:]; len(b) >= size; b = b[size:] {
-		p := m.peer(vl1.AddressFrom(b[40:]))
-		p.threshold = max(p.threshold, int64(binary.BigEndian.Uint64(b[24:])))
+	for revocation := range revocationsIn(payload) {
+		m.revoke(revocation)
 	}
 }
+
+// The layout of a NETWORK_CREDENTIALS that has only revocations, and of one of these, in bytes.
+const (
+	beforeRevocations = 7
+	revocationSize    = 152
+
+	thresholdAt, flagsAt, targetAt = 24, 32, 40
+)
+
+func revocationsIn(payload []byte) iter.Seq[[]byte] {
+	list := payload[min(len(payload), beforeRevocations):]
+	return slices.Chunk(list[:len(list)-len(list)%revocationSize], revocationSize)
+}
+
+// revoke reports whether the revocation is new.
+func (m *Membership) revoke(revocation []byte) (isNew bool) {
+	p := m.peer(vl1.AddressFrom(revocation[targetAt:]))
+	threshold := int64(binary.BigEndian.Uint64(revocation[thresholdAt:]))
+	isNew = threshold > p.threshold
+	p.threshold = max(p.threshold, threshold)
+	return isNew
+}
+
+func isPassedOn(revocation []byte) bool {
+	const fastPropagate = 1
+	return binary.BigEndian.Uint64(revocation[flagsAt:])&fastPropagate != 0
+}
+
+// known returns the devices about which the client holds something, in the order of their addresses.
+func (m *Membership) known() []vl1.Address { return slices.Sorted(maps.Keys(m.peers)) }
 
 // Forget drops the certificates of other devices, and the revocations. A client does that when it restarts, and for each device that has
 // been silent for 500 s.
@@ -99,6 +132,10 @@ func (m *Membership) Accepts(certificate []byte) bool {
 	if issued := firstValue(shown, tupleTime); issued > p.threshold && issued >= firstValue(p.tuples, tupleTime) {
 		p.tuples = shown
 	}
+	return m.admits(p)
+}
+
+func (m *Membership) admits(p *standing) bool {
 	return firstValue(p.tuples, tupleTime) > p.threshold && m.agrees(p.tuples)
 }
 

@@ -61,6 +61,9 @@ func (c *Client) onConfig(e *Env, r *peer, pkt vl1.Packet, body []byte) {
 		c.config = held{d.Uint("r"), d.Uint("ts")}
 		c.takeAddress(binary.BigEndian.Uint64(body), d)
 	}
+	if c.joined != nil {
+		c.joined.takeChunk(chunk, e.Now)
+	}
 	if chunk.isLast() {
 		e.notice(c, Notice{Kind: Configured, Peer: r.id.Address, Value: int64(chunk.total)})
 	}
@@ -95,6 +98,9 @@ func (c *Client) SendEthernet(e *Env, net uint64, to vl1.Address, etherType uint
 	if len(data) > MaxFrame {
 		return fmt.Errorf("client %v: frame of %d bytes: at most %d", c.addr, len(data), MaxFrame)
 	}
+	if c.joined != nil {
+		c.showCredentials(e, to, peerTimeout)
+	}
 	c.stats.FramesSent++
 	f := vl1.Frame{Network: net, EtherType: etherType, Payload: data}
 	pkt := vl1.AppendFrame(c.begin(e, to, vl1.VerbFrame), &f)
@@ -110,6 +116,9 @@ func (c *Client) onFrame(e *Env, p *path, r *peer, pkt vl1.Packet) {
 		return
 	}
 	if slices.Contains(c.networks, f.Network) {
+		if c.joined != nil && !c.admitsFrame(e, p, r, pkt) {
+			return
+		}
 		r.lastTrusted = e.Now
 		if e.Deliver != nil {
 			e.Deliver(c, pkt.Source(), pkt.Hops(), f.Payload)

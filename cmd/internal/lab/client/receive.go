@@ -12,6 +12,13 @@ func (c *Client) Receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
 	if c.unbound {
 		return
 	}
+	if c.tunnel != nil {
+		c.noteUDP(e, from, b)
+	}
+	c.receive(e, s, from, b)
+}
+
+func (c *Client) receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
 	p := c.path(s, from)
 	p.lastIn = e.Now // any datagram shows that the path is alive
 	if len(b) < vl1.MinDatagram {
@@ -47,10 +54,11 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		return
 	}
 	if pkt.Suite() == vl1.SuitePoly1305 && pkt.Verb() == vl1.VerbHello {
+		e.trace(c, false, p.addr, pkt)
 		c.onHello(e, p, pkt)
 		return
 	}
-	r := c.peer(pkt.Source())
+	r := c.recall(e, pkt.Source())
 	if r == nil {
 		c.waitFor(e, p, pkt)
 		return
@@ -64,6 +72,7 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 	if err != nil {
 		return
 	}
+	e.trace(c, false, p.addr, pkt)
 	if r.root {
 		c.endWait(e.Now)
 	}
@@ -74,6 +83,9 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		if m, err := vl1.DecodeError(pkt); err == nil {
 			if m.InRe == vl1.VerbNetworkConfigRequest && m.Code != vl1.ErrorNeedMembership {
 				e.notice(c, Notice{Kind: Denied, Peer: r.id.Address, Value: int64(m.Code)})
+			}
+			if m.Code == vl1.ErrorNeedMembership && c.joined != nil {
+				c.showCredentials(e, r.id.Address, credentialsAsked)
 			}
 			c.heard(e, p, r, pkt.Hops(), v)
 		}
@@ -88,10 +100,19 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 	case vl1.VerbPushDirectPaths:
 		c.onPush(e, p, r, pkt)
 	case vl1.VerbNetworkConfig:
+		if c.joined != nil {
+			c.onConfig(e, r, pkt, pkt.Payload())
+		}
 		c.confirmConfig(e, p, r, pkt)
 		c.heard(e, p, r, pkt.Hops(), v)
 	case vl1.VerbFrame:
 		c.onFrame(e, p, r, pkt)
+	case vl1.VerbNetworkCredentials:
+		if c.joined != nil {
+			c.onCredentials(e, p, r, pkt)
+		} else {
+			c.heard(e, p, r, pkt.Hops(), v)
+		}
 	case vl1.VerbWhois:
 		c.onWhois(e, p, r, pkt)
 	case vl1.VerbHello: // a HELLO inside an encrypted packet
@@ -122,7 +143,7 @@ func (c *Client) onHello(e *Env, p *path, pkt vl1.Packet) {
 	if err != nil || proto < 4 || id.Address != pkt.Source() {
 		return
 	}
-	r := c.peer(id.Address)
+	r := c.recall(e, id.Address)
 	if r != nil && r.id != id {
 		return
 	}
@@ -220,7 +241,7 @@ func (c *Client) onEcho(e *Env, p *path, r *peer, pkt vl1.Packet) {
 func (c *Client) onRendezvous(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	c.stats.Rendezvous++
 	m, err := vl1.DecodeRendezvous(pkt)
-	if with := c.peer(m.Peer); err == nil && r.root && with != nil {
+	if with := c.recall(e, m.Peer); err == nil && r.root && with != nil {
 		if c.allowed(with, m.Endpoint) {
 			junk := binary.LittleEndian.AppendUint32(nil, uint32(c.rng.Uint64()))
 			c.emit(e, p.sock, m.Endpoint, 2, junk) // opens the client's NAT; the low TTL keeps it from arriving

@@ -25,6 +25,12 @@ func (c *Client) suite(r *peer) vl1.Suite {
 // emit hands one datagram to the caller. A datagram for a socket of the other address family is lost, as it is in
 // real clients.
 func (c *Client) emit(e *Env, s Socket, to netip.AddrPort, ttl uint8, b []byte) {
+	if c.tunnel != nil {
+		c.sendThroughTunnel(e, to, b)
+		if c.tunnel.mode == OnlyTCP {
+			return
+		}
+	}
 	if c.unbound {
 		return
 	}
@@ -84,6 +90,7 @@ func (c *Client) hello(e *Env, r *peer, s Socket, to netip.AddrPort) {
 		h.HasPlanet, h.PlanetID, h.PlanetTimestamp = true, c.planet.ID, c.planet.Timestamp
 	}
 	pkt := vl1.AppendHello(c.begin(e, r.id.Address, vl1.VerbHello), &h, &r.key)
+	e.trace(c, true, to, pkt)
 	vl1.Armor(pkt, &r.key, vl1.SuitePoly1305)
 	c.expect(pkt.ID())
 	c.stats.Hellos++
@@ -103,6 +110,7 @@ func (c *Client) contact(e *Env, r *peer, s Socket, to netip.AddrPort, full bool
 		return
 	}
 	pkt := c.begin(e, r.id.Address, vl1.VerbEcho)
+	e.trace(c, true, to, pkt)
 	c.seal(pkt, r, true)
 	c.stats.Echoes++
 	if r.root {
@@ -113,6 +121,7 @@ func (c *Client) contact(e *Env, r *peer, s Socket, to netip.AddrPort, full bool
 
 // reply sends a packet to a peer over the path on which its request came.
 func (c *Client) reply(e *Env, p *path, r *peer, pkt vl1.Packet) {
+	e.trace(c, true, p.addr, pkt)
 	c.seal(pkt, r, false)
 	c.emitPacket(e, p, pkt)
 }
@@ -139,7 +148,7 @@ func (c *Client) send(e *Env, pkt vl1.Packet, expect bool) bool {
 
 // trySend sends a packet by the route of its destination, if its identity and a path are known.
 func (c *Client) trySend(e *Env, pkt vl1.Packet, expect bool) bool {
-	r := c.peer(pkt.Dest())
+	r := c.recall(e, pkt.Dest())
 	if r == nil {
 		return false
 	}
@@ -147,6 +156,7 @@ func (c *Client) trySend(e *Env, pkt vl1.Packet, expect bool) bool {
 	if via == nil {
 		return false
 	}
+	e.trace(c, true, via.addr, pkt)
 	c.seal(pkt, r, expect)
 	c.emitPacket(e, via, pkt)
 	return true

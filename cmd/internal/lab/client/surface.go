@@ -43,6 +43,7 @@ func (c *Client) seen(e *Env, r *peer, p *path, mine netip.AddrPort) {
 
 func (c *Client) resetScope(e *Env, r *peer, scope vl1.Scope, mine netip.AddrPort) {
 	c.stats.Resets++
+	e.notice(c, Notice{Kind: PathsReset, Peer: r.id.Address, At: mine})
 	var reporter netip.AddrPort
 	for _, s := range c.surfaces {
 		if s.mine == mine && s.at == e.Now && s.reporter == r.id.Address {

@@ -47,6 +47,11 @@ type NAT struct {
 	// that was silent longest.
 	Ports []uint16
 	First int
+	// KeepsPorts makes the external port that of the sender, in place of one of Ports. It is not for a symmetric NAT.
+	KeepsPorts bool
+	// Answered makes the NAT behave like the connection tracking of Linux, if it is not 0. It is the timeout, in ms, after the last datagram
+	// in either direction, once the remote endpoint has answered.
+	Answered int64
 
 	next int
 	maps []mapping
@@ -56,14 +61,15 @@ type mapping struct {
 	local  netip.AddrPort
 	remote netip.AddrPort // symmetric only
 	port   uint16
-	last   int64
+	until  int64 // when it expires
 	open   []opening
 }
 
 // opening lets a remote endpoint in.
 type opening struct {
-	to   netip.AddrPort
-	last int64
+	to         netip.AddrPort
+	until      int64
+	isAnswered bool
 }
 
 // Out translates an outgoing datagram. It returns the external endpoint, and whether the mapping is new.
@@ -71,14 +77,13 @@ func (n *NAT) Out(now int64, local, remote netip.AddrPort) (ext netip.AddrPort, 
 	m := n.find(now, local, remote)
 	if m == nil {
 		fresh = true
-		n.maps = append(n.maps, mapping{local: local, port: n.port(now)})
+		n.maps = append(n.maps, mapping{local: local, port: n.port(now, local)})
 		m = &n.maps[len(n.maps)-1]
 		if n.Kind == Symmetric {
 			m.remote = remote
 		}
 	}
-	m.last = now
-	m.allow(now, n.Timeout, remote)
+	n.renew(now, m, m.opening(now, remote))
 	return netip.AddrPortFrom(n.External[familyIndex(local)], m.port), fresh
 }
 
@@ -88,7 +93,7 @@ func (n *NAT) find(now int64, local, remote netip.AddrPort) *mapping {
 		if m.local != local || n.Kind == Symmetric && m.remote != remote {
 			continue
 		}
-		if now-m.last > n.Timeout {
+		if now > m.until {
 			n.maps[i] = n.maps[len(n.maps)-1]
 			n.maps = n.maps[:len(n.maps)-1]
 			return nil
@@ -98,14 +103,31 @@ func (n *NAT) find(now int64, local, remote netip.AddrPort) *mapping {
 	return nil
 }
 
-func (m *mapping) allow(now, timeout int64, remote netip.AddrPort) {
-	m.open = slices.DeleteFunc(m.open, func(o opening) bool { return o.to == remote || now-o.last > timeout })
-	m.open = append(m.open, opening{to: remote, last: now})
+// opening returns the opening for a remote endpoint, and adds it if needed.
+func (m *mapping) opening(now int64, remote netip.AddrPort) *opening {
+	i := slices.IndexFunc(m.open, func(o opening) bool { return o.to == remote && now <= o.until })
+	if i >= 0 {
+		return &m.open[i]
+	}
+	m.open = slices.DeleteFunc(m.open, func(o opening) bool { return now > o.until })
+	m.open = append(m.open, opening{to: remote})
+	return &m.open[len(m.open)-1]
+}
+
+func (n *NAT) renew(now int64, m *mapping, o *opening) {
+	o.until = now + n.Timeout
+	if o.isAnswered {
+		o.until = now + n.Answered
+	}
+	m.until = max(m.until, o.until)
 }
 
 // port returns an external port for a new mapping.
-func (n *NAT) port(now int64) uint16 {
-	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return now-m.last > n.Timeout })
+func (n *NAT) port(now int64, local netip.AddrPort) uint16 {
+	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return now > m.until })
+	if n.KeepsPorts {
+		return local.Port()
+	}
 	for range n.Ports {
 		p := n.Ports[(n.First+n.next)%len(n.Ports)]
 		n.next++
@@ -113,7 +135,7 @@ func (n *NAT) port(now int64) uint16 {
 			return p
 		}
 	}
-	oldest := slices.MinFunc(n.maps, func(a, b mapping) int { return cmp.Compare(a.last, b.last) })
+	oldest := slices.MinFunc(n.maps, func(a, b mapping) int { return cmp.Compare(a.until, b.until) })
 	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return m.port == oldest.port })
 	return oldest.port
 }
@@ -122,16 +144,23 @@ func (n *NAT) port(now int64) uint16 {
 func (n *NAT) In(now int64, port uint16, v6 bool, from netip.AddrPort) (netip.AddrPort, bool) {
 	for i := range n.maps {
 		m := &n.maps[i]
-		if m.port != port || m.local.Addr().Is6() != v6 || now-m.last > n.Timeout {
+		if m.port != port || m.local.Addr().Is6() != v6 || now > m.until {
 			continue
 		}
 		if n.Kind == FullCone {
 			return m.local, true
 		}
-		for _, o := range m.open {
-			if now-o.last <= n.Timeout && (o.to == from || n.Kind == AddressRestricted && o.to.Addr() == from.Addr()) {
-				return m.local, true
+		for k := range m.open {
+			o := &m.open[k]
+			admits := o.to == from || (n.Kind == AddressRestricted && o.to.Addr() == from.Addr())
+			if !admits || now > o.until {
+				continue
 			}
+			if n.Answered != 0 {
+				o.isAnswered = true
+				n.renew(now, m, o)
+			}
+			return m.local, true
 		}
 		return netip.AddrPort{}, false
 	}
