@@ -151,6 +151,11 @@ worlds: ## Run whole members in virtual time for long: random faults, dying lead
 	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/daemon \
 		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h -world.deliveries 50
 
+.PHONY: replay
+replay: ## Deal the lab's faults to whole members in virtual time; a seed repeats exactly [SEED=1] [DEVICE=strict1] [ARGS=-help]
+	@$(GO) build -o bin/ ./cmd/internal/lab/replay
+	@exec bin/replay -go $(GO) -seeds $(or $(SEED),1) $(if $(DEVICE),-device $(DEVICE)) $(ARGS)
+
 .PHONY: damage
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
 	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)

@@ -355,7 +355,7 @@ func (c *Cluster) makeParts() {
 	c.Readmission.servers, c.Membership.servers = c.servers, c.servers
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,
-		usage: o.Platform.Usage, probes: map[table.MemberID]fsm.Probe{},
+		usage: o.Platform.Usage, diskFree: o.Platform.DiskFree, probes: map[table.MemberID]fsm.Probe{},
 		reachability: &reachability{self: s, reported: map[table.MemberID]time.Time{}},
 	}
 	c.detector = &detector{self: s, link: c.Network.Link, began: map[table.MemberID]seen{}}

@@ -44,6 +44,7 @@ type health struct {
 	supervisor   *replica.Supervisor // takes the reports while this member leads
 	reachability *reachability
 	usage        func() Usage
+	diskFree     func() uint64 // nil: that of the log
 	traffic      func() (sessions int, received uint64)
 
 	mu     sync.Mutex // guards the following
@@ -133,6 +134,9 @@ func (h *health) observe() {
 	r := fsm.HealthReport{
 		Member: h.id, Epoch: h.incarnation.Epoch(), RSS: used.Resident, Sessions: uint32(sessions),
 		LogLag: uint32(log.LastIndex - min(log.LastIndex, log.AppliedIndex)), DiskFree: log.DiskFree, Geo: h.locator.database(),
+	}
+	if h.diskFree != nil {
+		r.DiskFree = h.diskFree()
 	}
 	if d := now.Sub(h.at); !h.at.IsZero() && d > 0 {
 		r.CPU = uint16(min(1000, float64(used.CPU-h.cpu)/float64(d)/float64(runtime.NumCPU())*1000))

@@ -28,6 +28,7 @@ type Platform struct {
 	Usage       func() Usage
 	Memory      uint64           // bytes that the process may use; 0: unknown
 	Now         func() time.Time // the machine's clock; nil: [time.Now]
+	DiskFree    func() uint64    // bytes; nil: those of the disk that has the log
 	// Reload returns a channel of reload requests (SIGHUP), and a function that stops them. May be nil.
 	Reload func() (<-chan os.Signal, func())
 }

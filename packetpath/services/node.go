@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -104,6 +105,7 @@ func (n *node) start() {
 		// No device can have these addresses, so duplicate address detection is off.
 		NetworkProtocols:   []stack.NetworkProtocolFactory{ipv4.NewProtocol, ipv6.NewProtocolWithOptions(ipv6.Options{DADConfigs: stack.DADConfigurations{}})},
 		TransportProtocols: []stack.TransportProtocolFactory{tcp.NewProtocol, udp.NewProtocol, icmp.NewProtocol4, icmp.NewProtocol6},
+		SecureRNG:          rand.Reader, // gVisor would ask the kernel, and a replay could not seed that
 	})
 	n.link = &link{Endpoint: channel.New(0, maxMTU, ""), node: n}
 	sack, recovery, control := tcpip.TCPSACKEnabled(true), tcpip.TCPRecovery(0), tcpip.CongestionControlOption("reno") // gVisor's other algorithms sometimes stall

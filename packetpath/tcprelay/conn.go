@@ -33,7 +33,7 @@ type conn struct {
 	planet  *vl1.World     // of the last packet
 	to      netip.AddrPort // of the last packet
 	dest    destination    // cached result of destinationOf(planet, to)
-	others  *net.UDPConn   // to other roots; nil: not used yet
+	others  PacketConn     // to other roots; nil: not used yet
 
 	mu      sync.Mutex // guards the following
 	out     []byte     // records that are queued for the client
@@ -191,7 +191,7 @@ func (c *conn) packet(b *chunk, rec record) {
 func (c *conn) forward(rec record) {
 	r := c.relay
 	if c.others == nil {
-		socket, err := net.ListenUDP("udp4", nil)
+		socket, err := r.o.listenUDP()
 		if err != nil {
 			r.o.Logger.Debug("no socket to other roots for a TCP device", "error", err)
 			return
@@ -205,7 +205,7 @@ func (c *conn) forward(rec record) {
 }
 
 // answers passes packets of other roots to the client.
-func (c *conn) answers(socket *net.UDPConn) {
+func (c *conn) answers(socket PacketConn) {
 	r := c.relay
 	b := make([]byte, 2048) // larger packets come in fragments
 	for {

@@ -50,7 +50,8 @@ func (r *Relay) HandOver(ctx context.Context, pass func([]Connection) error) err
 			return ctx.Err()
 		}
 		if c.reader() == readerStopped {
-			all = append(all, Connection{From: c.from, Greeted: c.greeted, Unread: c.unread, Stream: c.stream, Others: c.others})
+			others, _ := c.others.(*net.UDPConn)
+			all = append(all, Connection{From: c.from, Greeted: c.greeted, Unread: c.unread, Stream: c.stream, Others: others})
 		}
 	}
 	if !wait.Until(ctx, 50*time.Microsecond, func() bool { return len(r.in) == 0 }) {
@@ -101,7 +102,10 @@ func (r *Relay) StopWriting(ctx context.Context) (Unsent, error) {
 // Adopt serves the connections of another relay. It closes those that exceed the limit on all connections.
 func (r *Relay) Adopt(all []Connection, unsent Unsent) {
 	for _, old := range all {
-		c := &conn{relay: r, from: old.From, stream: old.Stream, greeted: old.Greeted, unread: old.Unread, others: old.Others}
+		c := &conn{relay: r, from: old.From, stream: old.Stream, greeted: old.Greeted, unread: old.Unread}
+		if old.Others != nil {
+			c.others = old.Others
+		}
 		c.out = unsent[old.From]
 		c.loose = len(c.out)
 		if !r.insert(c) {

@@ -39,6 +39,22 @@ type Options struct {
 	Logger    *slog.Logger
 	// Web serves a connection that begins with a handshake of TLS, and returns when it is done with it. It may be nil.
 	Web func(net.Conn) (served bool)
+	// ListenUDP opens the socket from which the packets of one client go to other roots. nil: any IPv4 port of this machine.
+	ListenUDP func() (PacketConn, error)
+}
+
+// PacketConn is the part of a [net.UDPConn] that a relay uses. Only a [net.UDPConn] can be handed over.
+type PacketConn interface {
+	ReadFromUDPAddrPort(b []byte) (n int, from netip.AddrPort, err error)
+	WriteToUDPAddrPort(b []byte, to netip.AddrPort) (n int, err error)
+	Close() error
+}
+
+func (o *Options) listenUDP() (PacketConn, error) {
+	if o.ListenUDP != nil {
+		return o.ListenUDP()
+	}
+	return net.ListenUDP("udp4", nil)
 }
 
 // Limits apply to each IPv4 address and each IPv6 /64.

@@ -28,7 +28,7 @@ func (m *member) openExpress() *express.Table {
 
 // runExpress returns nil: without the program, the sockets relay.
 func (m *member) runExpress(ctx context.Context) error {
-	if before := m.predecessor(); before != nil {
+	if before := m.predecessor; before != nil {
 		before.AwaitClose(ctx) // an interface takes only one program
 	}
 	if err := m.express.Run(ctx); err != nil {

@@ -85,6 +85,21 @@ type retired struct {
 
 func (r *retired) Error() string { return r.why.Error() }
 
+// succession is what a handover needs of the operating system. See [handover.Process]. Tests hand over within one process.
+type succession interface {
+	Share() (sockets []handover.Shared, done func(), err error)
+	Start(file string, sockets []handover.Shared) (*handover.Successor, error)
+	Abort(s *handover.Successor) handover.Exit
+	StopReading(ctx context.Context) error
+	Own()
+	Disown()
+}
+
+// thisProcess is the real [succession].
+type thisProcess struct{ *handover.Process }
+
+func (thisProcess) Abort(s *handover.Successor) handover.Exit { return s.Abort() }
+
 // replacement is a handover from the moment at which this process gives up the log.
 type replacement struct {
 	upgrade.Replacement
@@ -108,7 +123,7 @@ func shareSockets(p *cluster.Platform, sockets *handover.Sockets) {
 // Replace implements [upgrade.Host].
 func (m *member) Replace(ctx context.Context, r upgrade.Replacement) (err error) {
 	next := &replacement{Replacement: r}
-	if next.sockets, next.unshare, err = m.process.Share(); err != nil {
+	if next.sockets, next.unshare, err = m.succession.Share(); err != nil {
 		return err
 	}
 	if next.successor, err = m.startSuccessor(ctx, r.File, next.sockets); err != nil {
@@ -125,12 +140,12 @@ func (m *member) Replace(ctx context.Context, r upgrade.Replacement) (err error)
 		err = r.Commit()
 	}
 	if err != nil {
-		next.successor.Abort()
+		m.succession.Abort(next.successor)
 		next.unshare()
 		return err
 	}
 	m.root.TrackChanges()
-	m.process.Disown()
+	m.succession.Disown()
 	m.replacement = next
 	m.release(errReplaced)
 	return nil
@@ -147,7 +162,7 @@ func (m *member) startSuccessor(ctx context.Context, file string, sockets []hand
 	}
 	defer state.Release()
 	upgrade.TakeLastWords(m.cfg.DataDir) // those of an earlier process
-	s, err := m.process.Start(file, sockets)
+	s, err := m.succession.Start(file, sockets)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +191,7 @@ func inOrder(steps ...func() error) error {
 
 // abort ends a successor, and returns why it has failed. Its own words say more than the broken channel.
 func (m *member) abort(s *handover.Successor, broken error) error {
-	exit := s.Abort()
+	exit := m.succession.Abort(s)
 	return fmt.Errorf("it did not start (%s): %s", exit.Text, cmp.Or(upgrade.TakeLastWords(m.cfg.DataDir), broken.Error()))
 }
 
@@ -245,20 +260,12 @@ func (m *member) passSockets(ctx context.Context, s *handover.Successor) error {
 		keys = n.Link.ExportKeys
 	}
 	return inOrder(
-		func() error { return m.process.StopReading(ctx) },
+		func() error { return m.succession.StopReading(ctx) },
 		func() error { return s.Send(sectionChanges, m.root.ExportChanges) },
 		func() error { return s.Send(sectionKeys, keys) },
 		func() error { return m.passUnsent(ctx, s) },
 		func() error { return s.Receive(sectionServing, nil) },
 	)
-}
-
-// predecessor returns the channel to the process that this one replaces, or nil.
-func (m *member) predecessor() *handover.Channel {
-	if m.process == nil {
-		return nil
-	}
-	return m.process.Predecessor
 }
 
 // meetPredecessor takes over the settings that belong to the inherited sockets.
@@ -322,7 +329,7 @@ func (m *member) takeOver(ctx context.Context, before *handover.Channel, announc
 		return fmt.Errorf("take over from the running rootd: %w", err)
 	}
 	close(m.serves)
-	m.process.Own()
+	m.succession.Own()
 	_ = before.Send(sectionServing, nil) // if the predecessor is gone, the supervisor decides
 	m.log.Info("took over from another process", "peers", len(all))
 	select {

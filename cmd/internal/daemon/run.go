@@ -67,6 +67,8 @@ type member struct {
 	outgoing http.RoundTripper // of webhooks; nil: the usual one
 
 	process     *handover.Process       // nil in tests, where members share one
+	succession  succession              // nil: no process can take over
+	predecessor *handover.Channel       // to the process that this one replaces; nil: none
 	serves      chan struct{}           // closed when this process reads from the sockets
 	release     context.CancelCauseFunc // ends [member.serve]
 	replacement *replacement            // set before release, if another process takes over
@@ -119,6 +121,7 @@ type member struct {
 	stagedProblems func() []problem.Problem // nil except in tests: problems whose cause a test cannot make
 
 	listenBriefly udp.ListenFunc // opens sockets that a successor does not inherit
+	relayPorts    relayPorts
 
 	notExpress atomic.Pointer[string] // why relay.express does not work; nil: it does, or is off
 }
@@ -129,7 +132,7 @@ func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.
 	for {
 		m := newMember(cfg, cluster.ThisMachine(), log)
 		limitHeap(m.platform.Memory)
-		m.process = process
+		m.process, m.succession, m.predecessor = process, thisProcess{process}, process.Predecessor
 		shareSockets(m.platform, &process.Sockets)
 		m.spare = newSpare(cfg.ValidationWorkers())
 		m.addresses = &ownAddresses{m: m}
@@ -183,7 +186,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	if m.notify, err = newNotifier(m.process); err != nil {
 		return err
 	}
-	before := m.predecessor()
+	before := m.predecessor
 	if before == nil {
 		close(m.serves)
 	} else if err := m.meetPredecessor(before); err != nil {

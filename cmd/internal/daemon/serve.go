@@ -87,7 +87,7 @@ func (m *member) onceServing(ctx context.Context, run func(context.Context) erro
 		select {
 		case <-m.serves:
 		case <-ctx.Done():
-			if m.predecessor() != nil {
+			if m.predecessor != nil {
 				return nil
 			}
 		}
@@ -142,7 +142,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 		defer close(confirmed)
 		return m.announce(ctx)
 	}))
-	if before := m.predecessor(); before != nil {
+	if before := m.predecessor; before != nil {
 		g.Go(func() error { return m.takeOver(serving, before, confirmed) })
 	}
 	if m.upgrades != nil {

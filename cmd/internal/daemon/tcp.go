@@ -26,6 +26,12 @@ func maxTCP() int {
 	return int(min(files.Cur/4, 1<<20))
 }
 
+// relayPorts opens the sockets of the relay. The zero value uses this machine; tests use a network in memory.
+type relayPorts struct {
+	listenTCP func(netip.AddrPort) (net.Listener, error)
+	listenUDP func() (tcprelay.PacketConn, error)
+}
+
 // listenTCP starts the relay for clients whose UDP is blocked. If it gets no port, rootd runs without the relay.
 func (m *member) listenTCP(ctx context.Context) {
 	c := &m.cfg.TCP
@@ -37,7 +43,7 @@ func (m *member) listenTCP(ctx context.Context) {
 		return
 	}
 	m.tcp = tcprelay.New(tcprelay.Options{
-		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: maxTCP(),
+		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: maxTCP(), ListenUDP: m.relayPorts.listenUDP,
 		Limits: tcprelay.Limits{Connections: c.Connections, Browsers: c.PageConnections, Queue: int(c.Queue), PacketRate: c.PacketRate, Idle: tcpIdle},
 		Web:    func(c net.Conn) bool { p := m.portal.Load(); return p != nil && p.ServeConn(c) },
 		Planet: func() *vl1.World {
@@ -51,6 +57,9 @@ func (m *member) listenTCP(ctx context.Context) {
 
 func (m *member) listenForTCPClients(ctx context.Context, addr netip.AddrPort) (net.Listener, error) {
 	open := func() (net.Listener, error) {
+		if m.relayPorts.listenTCP != nil {
+			return m.relayPorts.listenTCP(addr)
+		}
 		listeners, failed := tcprelay.Listen(ctx, []netip.AddrPort{addr})
 		if len(failed) > 0 {
 			return nil, failed[0]

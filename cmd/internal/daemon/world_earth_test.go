@@ -15,17 +15,19 @@ import (
 
 // earth holds the in-memory networks that worlds run on. Every address has a place, and the places determine the latencies.
 type earth struct {
-	seed  uint64
-	begun time.Time
-	ports []uint16 // the members' client ports
-	shut  uint16   // the port that the networks of all clients block; 0: none
-	udp   *udptest.Network
-	tcp   *muxtest.Network
-	web   web
+	seed   uint64
+	begun  time.Time
+	ports  []uint16 // the members' client ports
+	shut   uint16   // the port that the networks of all clients block; 0: none
+	udp    *udptest.Network
+	tcp    *muxtest.Network
+	web    web
+	digest *digest // nil unless the run is a replay
 
-	cities     cities.Table
-	firstOctet byte                 // of the members' IPv4 addresses
-	configure  func(*host, *Config) // changes the configuration of each member that starts; may be nil
+	cities      cities.Table
+	firstOctet  byte                 // of the members' IPv4 addresses
+	firstHextet uint16               // of their IPv6 addresses
+	configure   func(*host, *Config) // changes the configuration of each member that starts; may be nil
 
 	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
 	rnd    *rand.Rand // of the network
@@ -42,6 +44,8 @@ type earth struct {
 	weather map[[2]int]weather // from, to: places
 	traffic traffic
 }
+
+const privateHextet = 0xfd00
 
 // weather is the state of a link in one direction. The zero value is a good link.
 type weather struct {
@@ -68,11 +72,23 @@ func newEarth(t testing.TB, seed uint64) *earth {
 	e := &earth{
 		seed: seed, udp: udptest.NewNetwork(), tcp: muxtest.NewNetwork(), begun: time.Now(), rnd: rand.New(rand.NewPCG(seed, 1)),
 		ports: []uint16{clientPort}, places: map[netip.Addr]place{}, cuts: map[[2]int]bool{}, stalls: map[int]time.Time{},
-		cities: table, rtt: table.RoundTrip, firstOctet: 10, weather: map[[2]int]weather{}, traffic: traffic{},
+		cities: table, rtt: table.RoundTrip, firstOctet: 10, firstHextet: privateHextet, weather: map[[2]int]weather{}, traffic: traffic{},
 	}
-	e.udp.SetFate(e.fate)
+	if isReplay() {
+		e.digest = newDigest()
+		e.tcp.SetObserver(e.digest.addPacket)
+	}
+	e.setFate(e.fate)
 	e.setLoss(0)
 	return e
+}
+
+// setFate sets the function that decides about each datagram.
+func (e *earth) setFate(fate udptest.FateFunc) {
+	e.udp.SetFate(func(from, to netip.AddrPort, datagram []byte) udptest.Fate {
+		e.digest.addPacket(from, to, datagram)
+		return fate(from, to, datagram)
+	})
 }
 
 // at is the time that has passed since the world began.
@@ -184,13 +200,17 @@ func (e *earth) weatherOf(a, b place) (worst weather) {
 	return worst
 }
 
-// segmentDelay returns how long a write to a TCP connection takes from a to b. Each loss doubles the wait for the retransmission.
-// The caller holds mu.
+// segmentDelay returns how long a write to a TCP connection takes from a to b. The caller holds mu.
 func (e *earth) segmentDelay(a, b place) time.Duration {
-	const leastTimeout = 200 * time.Millisecond
 	w := e.weatherOf(a, b)
-	delay := e.oneWay(a, b) + w.queue
-	for timeout := leastTimeout + 2*delay; w.loss > 0 && e.rnd.Float64() < w.loss && delay < mux.UserTimeout; timeout *= 2 {
+	return e.withRetransmissions(e.oneWay(a, b)+w.queue, w.loss)
+}
+
+// withRetransmissions returns the delay of a TCP segment on a lossy link. Each loss doubles the wait for the next attempt.
+// The caller holds mu.
+func (e *earth) withRetransmissions(delay time.Duration, loss float64) time.Duration {
+	const leastTimeout = 200 * time.Millisecond
+	for timeout := leastTimeout + 2*delay; loss > 0 && e.rnd.Float64() < loss && delay < mux.UserTimeout; timeout *= 2 {
 		delay += timeout
 	}
 	return delay

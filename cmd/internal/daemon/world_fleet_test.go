@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
@@ -56,10 +55,7 @@ func inFleetOn(t *testing.T, change func(*earth), seed uint64, alice, bob []int,
 // withTwoRoots runs f in a synctest bubble with two clusters that have no members yet. It first applies change to the earth.
 func withTwoRoots(t *testing.T, seed uint64, change func(*earth), f func(*twoRoots)) {
 	t.Helper()
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
-		e := newEarth(t, seed)
+	onEarth(t, seed, func(t *testing.T, e *earth) {
 		change(e)
 		fl := &twoRoots{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1)}
 		defer fl.bob.stopAll()

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,13 +15,12 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/lab/cores"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
-	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/join"
@@ -36,7 +34,8 @@ type host struct {
 	w      *world
 	name   string
 	v4, v6 netip.Addr
-	ports  []uint16 // for clients
+	public netip.Addr // the IPv4 address of its endpoints
+	ports  []uint16   // for clients
 	dir    string
 	starts int
 	logs   *tail
@@ -45,6 +44,9 @@ type host struct {
 	prepare func(*member) // changes each member that starts here, before it is opened; may be nil
 
 	router *router // in front of its IPv4 port for clients; nil: none
+
+	cores  *cores.Cores // nil: work takes no time
+	memory uint64       // bytes; 0: unknown
 
 	clockError atomic.Int64 // by how many ms the machine's clock is ahead
 
@@ -59,6 +61,9 @@ type incarnation struct {
 	cancel context.CancelFunc
 	done   chan error // receives its result once
 
+	inherited *shared // the sockets of the incarnation that this one replaces; nil: none
+	shared    shared  // for the one that replaces this one
+
 	mu    sync.Mutex // guards the following
 	dead  bool
 	socks []udp.Conn
@@ -72,7 +77,7 @@ const (
 
 func (h *host) endpoints() (all []netip.AddrPort) {
 	for _, port := range h.ports {
-		all = append(all, netip.AddrPortFrom(h.v4, port), netip.AddrPortFrom(h.v6, port))
+		all = append(all, netip.AddrPortFrom(h.public, port), netip.AddrPortFrom(h.v6, port))
 	}
 	return all
 }
@@ -89,12 +94,12 @@ func (h *host) running() *incarnation {
 // hostAt is the machine of the n-th member of the root.
 func (w *world) hostAt(n int) *host {
 	root := w.number
-	return &host{
-		ports: w.ports,
-		name:  fmt.Sprintf("%s%d", string("mb"[root]), n),
-		v4:    netip.AddrFrom4([4]byte{w.firstOctet, byte(100 * root), byte(n), 1}),
-		v6:    netip.AddrFrom16([16]byte{0: 0xfd, 12: byte(root), 13: byte(n), 15: 1}),
+	v4 := netip.AddrFrom4([4]byte{w.firstOctet, byte(100 * root), byte(n), 1})
+	v6 := [16]byte{0: byte(w.firstHextet >> 8), 1: byte(w.firstHextet), 12: byte(root), 13: byte(n), 15: 1}
+	if w.firstHextet != privateHextet { // clients keep one path for each /64
+		v6[3] = byte(100*root + n)
 	}
+	return &host{ports: w.ports, name: fmt.Sprint(w.initial, n), v4: v4, public: v4, v6: netip.AddrFrom16(v6)}
 }
 
 // addMember creates a host in a city and starts its member.
@@ -133,7 +138,7 @@ func (w *world) addHost(city int) *host {
 // memory returns a directory in memory if the system has one. Members write constantly, and a real disk would slow the test down.
 func (w *world) memory() string {
 	w.Helper()
-	dir, err := os.MkdirTemp("/dev/shm", "rootd-world-")
+	dir, err := os.MkdirTemp(*worldDir, "rootd-world-")
 	if err != nil {
 		return w.TempDir()
 	}
@@ -187,7 +192,7 @@ func (h *host) start() {
 	}
 }
 
-// newIncarnation returns a member that has not opened anything yet.
+// newIncarnation returns a member that has not opened anything yet. Its limits are the default ones.
 func (h *host) newIncarnation() *incarnation {
 	w := h.w
 	cfg := DefaultConfig()
@@ -195,7 +200,7 @@ func (h *host) newIncarnation() *incarnation {
 	cfg.Cluster.Listen = netip.AddrPortFrom(h.v4, clusterPort)
 	cfg.HTTP.Listen, cfg.Console.Listen, cfg.Frontends.Listen, cfg.TCP.Listen = netip.AddrPort{}, netip.AddrPort{}, nil, nil
 	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = 1, 1
-	cfg.Peers.HugePages, cfg.Peers.MaxSessions = false, 20_000
+	cfg.Peers.HugePages = false
 	if !w.predicts {
 		cfg.Relay.PredictionPorts = "off"
 	}
@@ -206,7 +211,8 @@ func (h *host) newIncarnation() *incarnation {
 	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
 	h.starts++
 	l.member = newMember(&cfg, l.platform(), log)
-	l.outgoing = &w.web
+	l.outgoing, l.succession = &w.web, &inProcess{l: l}
+	l.listenBriefly, l.relayPorts = l.listenUDP, l.portsOfRelay()
 	if h.prepare != nil {
 		h.prepare(l.member)
 	}
@@ -217,7 +223,11 @@ func (h *host) newIncarnation() *incarnation {
 // tryStart is start for a member that may refuse to start, or may wait for the others for longer than the limit.
 func (h *host) tryStart(limit time.Duration) error {
 	h.w.Helper()
-	l := h.newIncarnation()
+	return h.run(h.newIncarnation(), limit)
+}
+
+// run opens an incarnation, and lets it serve.
+func (h *host) run(l *incarnation, limit time.Duration) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	l.cancel = cancel
 	impatience := time.AfterFunc(limit, cancel)
@@ -227,7 +237,11 @@ func (h *host) tryStart(limit time.Duration) error {
 		_ = l.close()
 		return err
 	}
+	if h.cores != nil {
+		h.w.ending.Go(func() { l.chargeWork(ctx) })
+	}
 	go func() {
+		defer cancel()
 		err := l.serve(ctx)
 		l.done <- errors.Join(err, l.close())
 	}()
@@ -241,102 +255,11 @@ func (h *host) tryStart(limit time.Duration) error {
 	return nil
 }
 
-// platform returns the in-memory machine for this incarnation.
-func (l *incarnation) platform() *cluster.Platform {
-	h := l.host
-	listen := func(a netip.AddrPort, o udp.Options) (udp.Conn, error) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.dead {
-			return nil, syscall.ENETDOWN
-		}
-		c, err := h.w.udp.Listen(a, o)
-		if err == nil && h.router != nil && a == h.endpoints()[0] {
-			c = h.router.connect(c)
-		}
-		if err == nil {
-			l.socks = append(l.socks, c)
-		}
-		return c, err
-	}
-	return &cluster.Platform{
-		Now:       func() time.Time { return time.UnixMilli(time.Now().UnixMilli() + h.clockError.Load()) },
-		ListenUDP: listen,
-		DialUDP: func(to netip.AddrPort) (net.Conn, error) {
-			from := h.v4
-			if to.Addr().Is6() {
-				from = h.v6
-			}
-			c, err := listen(netip.AddrPortFrom(from, 0), udp.Options{})
-			if err != nil {
-				return nil, err
-			}
-			return &dialed{l, c, c.NewSender(1), to}, nil
-		},
-		ListenTCP: func(_ context.Context, address string) (net.Listener, error) {
-			at, err := netip.ParseAddrPort(address)
-			if err != nil {
-				return nil, err
-			}
-			return h.w.tcp.Host(h.v4).Listen(at.Port())
-		},
-		DialTCP: func(ctx context.Context, address string) (net.Conn, error) {
-			l.mu.Lock()
-			dead := l.dead
-			l.mu.Unlock()
-			if dead {
-				return nil, syscall.ENETDOWN
-			}
-			c, err := h.w.tcp.Host(h.v4).Dial(ctx, address)
-			if err != nil {
-				return nil, err
-			}
-			return &countedConn{Conn: c, earth: h.w.earth}, nil
-		},
-		ListenAdmin: func(string) (net.Listener, error) { return h.w.tcp.Host(h.v4).Listen(adminPort) },
-		Usage:       func() cluster.Usage { return cluster.Usage{} }, // real CPU time is meaningless in virtual time
-	}
-}
-
 // problemTexts returns the texts of the member's problems of some kinds.
 func (l *incarnation) problemTexts(kinds ...*problem.Kind) []string {
 	all := l.collect(l.ownProblems(), l.otherProblems())
 	return problem.Texts(problem.Select(all, func(k *problem.Kind) bool { return slices.Contains(kinds, k) }))
 }
-
-// dialed is a connected UDP socket.
-type dialed struct {
-	owner *incarnation
-	udp.Conn
-	sender udp.Sender
-	to     netip.AddrPort
-}
-
-func (d *dialed) Read(b []byte) (int, error) {
-	batch := [1]udp.Message{{Buf: b}}
-	n, err := d.Conn.Read(batch[:])
-	if err != nil || n == 0 {
-		return 0, err
-	}
-	return batch[0].N, nil
-}
-
-func (d *dialed) Write(b []byte) (int, error) {
-	_, err := d.sender.Write([]udp.Message{{Buf: b, N: len(b), Addr: d.to}})
-	return len(b), err
-}
-
-func (d *dialed) Close() error {
-	d.owner.mu.Lock()
-	defer d.owner.mu.Unlock()
-	d.owner.socks = slices.DeleteFunc(d.owner.socks, func(c udp.Conn) bool { return c == d.Conn })
-	return d.Conn.Close()
-}
-
-func (d *dialed) LocalAddr() net.Addr                { return net.UDPAddrFromAddrPort(d.Conn.LocalAddr()) }
-func (d *dialed) RemoteAddr() net.Addr               { return net.UDPAddrFromAddrPort(d.to) }
-func (d *dialed) SetDeadline(t time.Time) error      { return d.SetReadDeadline(t) }
-func (d *dialed) SetWriteDeadline(t time.Time) error { return nil }
 
 // kill simulates kill -9. From now on, nothing that the member does leaves the machine or reaches its files. Completed writes are kept.
 func (h *host) kill() {
@@ -349,6 +272,7 @@ func (h *host) kill() {
 		return
 	}
 	h.isDown = h.w.checker.fault(down, h.number, -1)
+	h.w.digest.addState(l)
 	synctest.Wait() // so that no file is half written
 	next := filepath.Join(filepath.Dir(h.dir), fmt.Sprint(h.starts))
 	if err := copyDir(h.dir, next); err != nil {
@@ -403,6 +327,7 @@ func (h *host) stop() {
 		return
 	}
 	h.isDown = h.w.checker.fault(down, h.number, -1)
+	h.w.digest.addState(l)
 	l.cancel()
 	if err := <-l.done; err != nil {
 		h.w.Errorf("%s ended: %v", h.name, err)
@@ -411,7 +336,7 @@ func (h *host) stop() {
 
 // stopAll stops the background goroutines and all members.
 func (w *world) stopAll() {
-	if w.Failed() {
+	if w.Failed() && !w.hidesLogs {
 		for _, h := range w.hosts {
 			w.Logf("last log lines of %s:\n%s", h.name, h.logs.String())
 		}
@@ -490,12 +415,17 @@ func (w *world) healthy() bool {
 type tail struct {
 	mu    sync.Mutex // guards lines
 	lines [][]byte
+	also  func(line []byte) // may be nil
 }
 
 func (t *tail) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.lines = append(t.lines, bytes.Clone(b)); len(t.lines) > 400 {
+	if t.also != nil {
+		t.also(b)
+	}
+	t.lines = append(t.lines, bytes.Clone(b))
+	if len(t.lines) > 400 {
 		t.lines = slices.Delete(t.lines, 0, 200)
 	}
 	return len(b), nil

@@ -15,25 +15,27 @@ import (
 
 // A world is a cluster of complete members on in-memory networks in virtual time, so hours pass in seconds. It runs everything in
 // cmd/internal/daemon except the process itself. The location of each host determines its latencies. Packets between any two hosts can be lost,
-// delayed or blocked, in one direction or both. Members can be killed and restarted from their files. The seed determines the faults,
-// but not the order in which goroutines run, so it does not repeat a run exactly.
+// delayed or blocked, in one direction or both. Members can be killed and restarted from their files. The seed determines the faults.
+// Under make replay, it also determines the order in which goroutines run, so that a run repeats exactly.
 type world struct {
 	*testing.T
 	*earth
-	seed     uint64
-	name     string              // of the cluster
-	number   int                 // index of the root among those on one earth
-	identity *vl1.SecretIdentity // the root's
-	planet   []byte              // the first member's initial planet; nil: it creates one
-	signs    *vl1.SigningKey     // the key that signs that planet
-	hosts    []*host             // of members, in the order of their IDs
-	devices  int                 // number of devices created so far
-	compared int                 // number of decisions compared between members
-	all      []*device           // devices that send requests continuously
-	checker  checker             // collects what the members report, and compares it
-	ending   sync.WaitGroup      // goroutines that stopAll waits for
-	closers  []func()            // called in reverse order before the members stop
-	predicts bool                // members that start predict ports
+	seed      uint64
+	name      string              // of the cluster
+	initial   string              // of the names of its members
+	number    int                 // index of the root among those on one earth
+	identity  *vl1.SecretIdentity // the root's
+	planet    []byte              // the first member's initial planet; nil: it creates one
+	signs     *vl1.SigningKey     // the key that signs that planet
+	hosts     []*host             // of members, in the order of their IDs
+	devices   int                 // number of devices created so far
+	compared  int                 // number of decisions compared between members
+	all       []*device           // devices that send requests continuously
+	checker   checker             // collects what the members report, and compares it
+	ending    sync.WaitGroup      // goroutines that stopAll waits for
+	closers   []func()            // called in reverse order before the members stop
+	hidesLogs bool                // a failure does not print the members' logs
+	predicts  bool                // members that start predict ports
 
 	talking sync.Mutex         // guards carried
 	carried map[uint64]*device // senders of relayed packets, by packet ID
@@ -44,7 +46,9 @@ type world struct {
 const worldsMemory = 3 << 30
 
 func TestMain(m *testing.M) {
-	debug.SetMemoryLimit(worldsMemory)
+	if !isReplay() { // a crowd needs more
+		debug.SetMemoryLimit(worldsMemory)
+	}
 	m.Run()
 }
 
@@ -68,18 +72,28 @@ func inWorld(t *testing.T, seed uint64, members int, cities []int, f func(*world
 // inEmptyWorld is [inWorld] without members.
 func inEmptyWorld(t *testing.T, seed uint64, f func(*world)) {
 	t.Helper()
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
-		w := newWorld(t, newEarth(t, seed), "alice", 0)
+	onEarth(t, seed, func(t *testing.T, e *earth) {
+		w := newWorld(t, e, "alice", 0)
 		defer w.stopAll()
 		f(w)
 	})
 }
 
+// onEarth runs f in a synctest bubble with a new earth.
+func onEarth(t *testing.T, seed uint64, f func(*testing.T, *earth)) {
+	t.Helper()
+	replayOrParallel(t)
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(27 * 365 * 24 * time.Hour) // a synctest bubble starts in 2000, before the log's epoch
+		e := newEarth(t, seed)
+		defer e.digest.print()
+		f(t, e)
+	})
+}
+
 func newWorld(t *testing.T, e *earth, name string, number int) *world {
 	w := &world{
-		T: t, earth: e, seed: e.seed, name: name, number: number, carried: map[uint64]*device{},
+		T: t, earth: e, seed: e.seed, name: name, initial: "mb"[number:][:1], number: number, carried: map[uint64]*device{},
 		identity: identities(t, identityOfRoot-number, 1)[0],
 	}
 	w.checker.begin()

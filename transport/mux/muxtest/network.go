@@ -24,10 +24,11 @@ import (
 // It starts no goroutines and uses only package time, so it works in a testing/synctest bubble.
 type Network struct {
 	mu        sync.Mutex // guards everything, also in the connections
-	listeners map[netip.AddrPort]*memListener
+	listeners map[netip.AddrPort]*openPort
 	conns     map[*memConn]struct{}
 	delay     func(from, to netip.Addr) time.Duration
-	cuts      map[link]time.Time // start of each cut
+	observe   func(from, to netip.AddrPort, data []byte) // may be nil
+	cuts      map[link]time.Time                         // start of each cut
 	blocked   map[netip.Addr]bool
 	port      uint16 // last automatically chosen port
 }
@@ -37,7 +38,7 @@ type link struct{ from, to netip.Addr }
 // NewNetwork returns a network without hosts and latency.
 func NewNetwork() *Network {
 	return &Network{
-		listeners: map[netip.AddrPort]*memListener{},
+		listeners: map[netip.AddrPort]*openPort{},
 		conns:     map[*memConn]struct{}{},
 		delay:     func(_, _ netip.Addr) time.Duration { return 0 },
 		cuts:      map[link]time.Time{},
@@ -51,6 +52,13 @@ func (n *Network) SetDelay(f func(from, to netip.Addr) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = f
+}
+
+// SetObserver sets a function that sees all data that is sent. It runs with the network locked, and must not keep the data.
+func (n *Network) SetObserver(f func(from, to netip.AddrPort, data []byte)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.observe = f
 }
 
 // Lossy returns a function for SetDelay: the base delay, plus the time of a TCP retransmission for the given share (0 to 1) of
@@ -146,12 +154,12 @@ func (h *Host) Listen(port uint16) (net.Listener, error) {
 	if port == 0 {
 		port = n.freePort()
 	}
-	l := &memListener{net: n, at: netip.AddrPortFrom(h.addr, port), queue: make(chan *memConn, 128)}
-	if n.listeners[l.at] != nil {
-		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: l.Addr(), Err: syscall.EADDRINUSE}
+	p := &openPort{net: n, at: netip.AddrPortFrom(h.addr, port), queue: make(chan *memConn, 128)}
+	if n.listeners[p.at] != nil {
+		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: p.Addr(), Err: syscall.EADDRINUSE}
 	}
-	n.listeners[l.at] = l
-	return l, nil
+	n.listeners[p.at] = p
+	return p.listen(), nil
 }
 
 // Dial connects to an address (host:port). It takes one round trip, and waits while the link is cut.
@@ -206,39 +214,6 @@ func (n *Network) connect(from netip.Addr, to netip.AddrPort) (*memConn, error) 
 	l.queue <- b
 	return a, nil
 }
-
-type memListener struct {
-	net   *Network
-	at    netip.AddrPort
-	queue chan *memConn
-}
-
-// end closes the port. The network is locked.
-func (l *memListener) end() {
-	if l.net.listeners[l.at] == l {
-		delete(l.net.listeners, l.at)
-		close(l.queue)
-	}
-}
-
-func (l *memListener) Accept() (net.Conn, error) {
-	if c, ok := <-l.queue; ok {
-		return c, nil
-	}
-	return nil, net.ErrClosed
-}
-
-func (l *memListener) Close() error {
-	l.net.mu.Lock()
-	l.end()
-	l.net.mu.Unlock()
-	for c := range l.queue {
-		_ = c.Close()
-	}
-	return nil
-}
-
-func (l *memListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.at) }
 
 // pipeSize is the number of bytes under way in one direction before a write blocks.
 const pipeSize = 256 << 10
@@ -318,6 +293,9 @@ func (c *memConn) Write(b []byte) (n int, err error) {
 }
 
 func (c *memConn) send(data []byte) {
+	if c.net.observe != nil {
+		c.net.observe(c.local, c.remote, data)
+	}
 	now, to := time.Now(), c.other
 	at := now.Add(c.net.delay(c.local.Addr(), c.remote.Addr()))
 	if n := len(to.in); n > 0 && to.in[n-1].at.After(at) {

@@ -12,7 +12,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -170,7 +169,7 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	if err := o.checkGlobe(*globe); err != nil {
 		return o, err
 	}
-	if o.seeds, err = parseSeeds(*seeds); err != nil {
+	if o.seeds, err = faults.ParseSeeds(*seeds, mostSeeds); err != nil {
 		return o, err
 	}
 	if err := o.findPrograms(flags.Args()); err != nil {
@@ -263,28 +262,6 @@ func printHelp(w io.Writer, flags *flag.FlagSet) {
 
 // mostSeeds keeps a typing error from starting thousands of processes.
 const mostSeeds = 64
-
-func parseSeeds(text string) (seeds []uint64, err error) {
-	for part := range strings.SplitSeq(text, ",") {
-		from, to, isRange := strings.Cut(part, "-")
-		if !isRange {
-			to = from
-		}
-		first, firstErr := strconv.ParseUint(from, 10, 63)
-		last, lastErr := strconv.ParseUint(to, 10, 63)
-		if firstErr != nil || lastErr != nil || last < first {
-			return nil, fmt.Errorf("-seeds has %q, which is not a number or a range such as 1-10", part)
-		}
-		for seed := first; seed <= last; seed++ {
-			if len(seeds) == mostSeeds {
-				return nil, fmt.Errorf("-seeds has more than %d seeds; use several runs and -merge", mostSeeds)
-			}
-			seeds = append(seeds, seed)
-		}
-	}
-	slices.Sort(seeds)
-	return slices.Compact(seeds), nil
-}
 
 func (o *options) findPrograms(clients []string) (err error) {
 	if o.bin, err = filepath.Abs(o.bin); err != nil {

@@ -32,8 +32,8 @@ type result struct {
 // failures returns what went wrong, one line each.
 func (r *result) failures() (all []string) {
 	for _, s := range r.Steps {
-		if violations := s.Violations(); len(violations) > 0 {
-			all = append(all, fmt.Sprintf("#%d %s (%s) at %s: %s", s.Number, s.Name, s.What, s.Began, strings.Join(violations, "; ")))
+		if len(s.Violations()) > 0 {
+			all = append(all, s.Failure())
 		}
 	}
 	for _, d := range r.Calm {
@@ -111,33 +111,21 @@ func report(w io.Writer, dirs []string, asJSON bool) error {
 }
 
 func writeVerdict(w io.Writer, results []result) {
-	var dealt, failed, limited int
+	var tally judge.Tally
 	var stalled, longestStall float64
 	for _, r := range results {
 		stalled += r.Stalled
 		longestStall = max(longestStall, r.Stalled)
-		broken, atLimit := map[int]bool{}, map[int]bool{}
+		tally.Add(r.Steps)
 		for _, s := range r.Steps {
-			broken[s.Number] = broken[s.Number] || len(s.Violations()) > 0
-			if s.ShowsClientLimit() {
-				atLimit[s.Number] = true
-			}
 			stalled += s.Stalled
 			longestStall = max(longestStall, s.Stalled)
-		}
-		limited += len(atLimit)
-		for _, isBroken := range broken {
-			dealt++
-			if isBroken {
-				failed++
-			}
 		}
 		if failures := r.failures(); len(failures) > 0 {
 			fmt.Fprintf(w, "\nseed %d:\n  %s\n  logs and captures: %s\n  repeat: %s\n", r.Seed, strings.Join(failures, "\n  "), r.Dir, r.Repeat)
 		}
 	}
-	fmt.Fprintf(w, "\nseeds: %d, faults: %d, faults that broke a rule: %d, that met a limit of the client: %d\n",
-		len(results), dealt, failed, limited)
+	fmt.Fprintf(w, "\nseeds: %d, %v\n", len(results), &tally)
 	if stalled > 0 {
 		fmt.Fprintf(w, "The machine stalled for %.1f s, at most %.1f s in one step. The figures include that.\n", stalled, longestStall)
 	}

@@ -146,10 +146,7 @@ func (t *Trial) measure(s *judge.Step, a Action) {
 	now := time.Now()
 	for _, p := range t.probes {
 		outage, leak := p.Take(now)
-		f := judge.Figure{Kind: judge.Pings, Who: p.String(), Seconds: seconds(outage), Open: !p.Well(now)}
-		if p.To == nil {
-			f.Kind = judge.Names
-		}
+		f := judge.Figure{Kind: p.kind(), Who: p.String(), Seconds: seconds(outage), Open: !p.Well(now)}
 		if a.limit != nil && (p.From == a.limit.device || p.To == a.limit.device) && a.limit.allowed(now) > 0 {
 			f.Allowed = seconds(a.limit.allowed(now))
 			s.Limit = a.limit.why
@@ -173,7 +170,7 @@ func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 
 
 func summary(s *judge.Step) string {
 	var parts []string
-	for _, kind := range []string{judge.Pings, judge.Names, judge.Leak} {
+	for _, kind := range judge.Kinds() {
 		if f, found := s.Worst(kind); found {
 			parts = append(parts, fmt.Sprintf("%s %s s", kind, f.Time()))
 		}

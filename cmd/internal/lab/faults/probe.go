@@ -12,7 +12,7 @@ const PingEvery = 250 * time.Millisecond
 // Probe pings another device, or queries the DNS. The machines send its questions, and report each answer while they hold the lock.
 type Probe struct {
 	judge.Probe
-	From, To *Device // To is nil for the DNS
+	From, To *Device // To is nil for the DNS. Both are nil for the crowd
 
 	judged bool // an answer was owed in this step
 	barred bool // an answer was forbidden in this step
@@ -34,8 +34,26 @@ func (t *Trial) AddProbes() (probes []*Probe) {
 			add(d, nil, 2*PingEvery)
 		}
 	}
-	t.Change(func() { t.probes = probes })
+	t.Change(func() { t.probes = append(t.probes, probes...) })
 	return probes
+}
+
+// AddCrowdProbe adds a probe for all the devices that have none of their own. Its answer is that each of them is served.
+func (t *Trial) AddCrowdProbe(every time.Duration) *Probe {
+	p := &Probe{Probe: judge.Probe{Every: every}}
+	t.Change(func() { t.probes = append(t.probes, p) })
+	return p
+}
+
+// kind returns the kind of its figures.
+func (p *Probe) kind() string {
+	switch {
+	case p.From == nil:
+		return judge.Service
+	case p.To == nil:
+		return judge.Names
+	}
+	return judge.Pings
 }
 
 // IsDue reports whether a probe sends its question at a tick. Ticks are [PingEvery] apart.
@@ -46,7 +64,10 @@ func (t *Trial) IsDue(p *Probe, tick int) bool {
 }
 
 func (p *Probe) String() string {
-	if p.To == nil {
+	switch p.kind() {
+	case judge.Service:
+		return "the crowd"
+	case judge.Names:
 		return p.From.String()
 	}
 	return p.From.String() + " to " + p.To.String()
@@ -61,7 +82,10 @@ func (p *Probe) expect(now time.Time, w *judge.World) {
 
 // Expected returns whether the rules owe the probe an answer, and whether they forbid one.
 func (p *Probe) Expected(w *judge.World) (owed, forbidden bool) {
-	if p.To == nil {
+	switch p.kind() {
+	case judge.Service: // no fault leaves the crowd without a member
+		return true, false
+	case judge.Names:
 		return w.MustResolve(p.From.Name), false
 	}
 	return w.MustReach(p.From.Name, p.To.Name), w.MustNotReach(p.From.Name, p.To.Name)

@@ -3,6 +3,7 @@ package judge
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // The limits of the rules, in seconds.
@@ -13,10 +14,14 @@ const (
 
 // Kinds of a [Figure].
 const (
-	Pings = "pings"  // seconds without an answer
-	Names = "names"  // seconds without an answer
-	Leak  = "got in" // seconds in which a device that was shut out got answers
+	Pings   = "pings"   // seconds without an answer
+	Names   = "names"   // seconds without an answer
+	Service = "service" // seconds until the last device of a crowd was served again
+	Leak    = "got in"  // seconds in which a device that was shut out got answers
 )
+
+// Kinds returns the kinds of figures, in the order of a report.
+func Kinds() []string { return []string{Pings, Names, Service, Leak} }
 
 // Step is what followed one change of the world: a fault, or its repair.
 type Step struct {
@@ -73,6 +78,11 @@ func (s *Step) Violations() (all []string) {
 		all = append(all, "no status reported a problem")
 	}
 	return all
+}
+
+// Failure describes a step that has broken a rule.
+func (s *Step) Failure() string {
+	return fmt.Sprintf("#%d %s (%s) at %s: %s", s.Number, s.Name, s.What, s.Began, strings.Join(s.Violations(), "; "))
 }
 
 // ShowsClientLimit reports whether a figure is over the limit of its rule at a device that the client holds up.

@@ -28,7 +28,7 @@ func Rows(steps []Step) (rows []Row) {
 		byName[s.Name] = append(byName[s.Name], s)
 	}
 	for _, same := range byName {
-		for _, kind := range []string{Pings, Names, Leak} {
+		for _, kind := range Kinds() {
 			r := row(same, kind)
 			if r.Count > 0 {
 				rows = append(rows, r)

@@ -23,6 +23,7 @@ func edits() []edit {
 		begin("runtime/proc.go", "runqput", "if replayHoldsBack(gp) { return }"),
 		begin("runtime/proc.go", "globrunqput", "if replayHoldsBack(gp) { return }"),
 		begin("runtime/proc.go", "schedule", "replayBeforeSchedule()"),
+		begin("runtime/proc.go", "park_m", "replayBeforePark(gp)"),
 		begin("runtime/proc.go", "goexit0", "if replay.turn.ptr() == gp { replayNextTurn() }"),
 		begin("runtime/proc.go", "Gosched", "if getg().bubble != nil { replay.turn = 0 }"),
 		begin("runtime/coro.go", "coroswitch", "if "+hasTurn+" { replay.turn = c.gp }"),
@@ -40,7 +41,9 @@ func edits() []edit {
 		replace("runtime/alg.go", "bootstrapRand()", "rand()"),
 		replace("runtime/mheap.go", "case _KindSpecialBubble:", "case _KindSpecialBubble, replayKindNumber:"),
 
-		// A collection would empty the pools at any moment, and what fills them again may draw random numbers.
+		// A collection would empty pools and caches at any moment, and what fills them again may draw random numbers.
+		replace("weak/pointer.go", "u = runtime_registerWeakPointer(", "u = ("),
+		replace("weak/pointer.go", "runtime_makeStrongFromWeak(p.u)", "p.u"),
 		begin("sync/pool.go", "poolCleanup", "return"),
 		// Some programs start a goroutine for each processor.
 		begin("runtime/debug.go", "NumCPU", "return 2"),

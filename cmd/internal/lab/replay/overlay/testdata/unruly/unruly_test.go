@@ -16,6 +16,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 )
 
 var garbage [64][]*int
@@ -32,6 +33,7 @@ func TestUnruly(t *testing.T) {
 			fmt.Fprintln(order, values...)
 		}
 		pool := sync.Pool{New: func() any { return rand.Int() }}
+		var cache weak.Pointer[[8]int]
 		ctx, cancel := context.WithCancel(t.Context())
 		var workers sync.WaitGroup
 		for worker := range 20 {
@@ -48,7 +50,7 @@ func TestUnruly(t *testing.T) {
 					}
 					garbage[rand.IntN(len(garbage))] = make([]*int, 1<<14)
 					pooled := pool.Get()
-					note(worker, round, pooled, orderOfMaps(), choice(), pull())
+					note(worker, round, pooled, orderOfMaps(), choice(), pull(), cached(&cache))
 					pool.Put(pooled)
 				}
 				<-child.Done()
@@ -89,6 +91,15 @@ func choice() bool {
 	case <-ready:
 		return false
 	}
+}
+
+func cached(cache *weak.Pointer[[8]int]) int {
+	value := cache.Value()
+	if value == nil {
+		value = &[8]int{rand.Int()}
+		*cache = weak.Make(value)
+	}
+	return value[0]
 }
 
 func pull() int {

@@ -1,0 +1,239 @@
+package homes
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// HomeOptions describe a home. Its functions may be nil. They run while all homes are locked, so they must not call a [Home].
+type HomeOptions struct {
+	Client client.Options // without DualStack
+	Router Router
+	Relay  netip.AddrPort // the TCP relay, for a client that has one
+
+	Deliver func(c *client.Client, e *client.Env, from vl1.Address, hops uint8, frame []byte)
+	Notice  func(client.Notice)
+	Trace   func(isSent bool, at netip.AddrPort, p vl1.Packet)
+}
+
+// Router has a NAT for each address family. [Homes.Add] sets their addresses.
+type Router [2]sim.NAT
+
+// Linux returns a model of the lab's router of a kind. It lets in only answers, also for IPv6.
+func (hs *Homes) Linux(kind internet.NAT) Router {
+	const unanswered, answered = 30_000, 180_000 // ms
+	firewall := sim.NAT{Kind: sim.PortRestricted, KeepsPorts: true, Timeout: unanswered, Answered: answered}
+	if kind == internet.Forgetful {
+		firewall.Answered = unanswered
+	}
+	if kind == internet.Ordinary {
+		return Router{firewall, firewall}
+	}
+	nat := firewall
+	nat.Kind, nat.KeepsPorts, nat.Ports = sim.Symmetric, false, hs.shuffled
+	if kind == internet.Counting {
+		nat.Ports = hs.ascending
+	}
+	return Router{nat, firewall}
+}
+
+// Home is a machine with a client, behind a router of its own.
+type Home struct {
+	homes  *Homes
+	number int
+
+	// homes.mu guards the rest.
+	o          HomeOptions
+	client     *client.Client
+	isRunning  bool
+	isAsleep   bool
+	secondPort uint16 // differs with each start
+	tickAt     int64  // ms; 0: no tick is scheduled
+	tunnel     *tunnel
+}
+
+const firstPort = 9993
+
+// Add adds a home whose client does not run yet. Homes are numbered from 0, in this order.
+func (hs *Homes) Add(o HomeOptions) *Home {
+	hs.lock()
+	defer hs.mu.Unlock()
+	h := &Home{homes: hs, number: len(hs.all), o: o}
+	for family := range h.o.Router {
+		nat := &h.o.Router[family]
+		nat.External = hs.addresses(h.number)
+		if len(nat.Ports) > 0 {
+			nat.First = hs.random.IntN(len(nat.Ports))
+		}
+	}
+	hs.all = append(hs.all, h)
+	return h
+}
+
+// Address returns the address of the client.
+func (h *Home) Address() vl1.Address { return h.o.Client.Identity.Address }
+
+// Start starts the client after a delay, with what it has saved.
+func (h *Home) Start(after time.Duration) error {
+	hs := h.homes
+	hs.lock()
+	defer hs.mu.Unlock()
+	o := h.o.Client
+	o.Seed = hs.random.Uint64()
+	if h.client != nil {
+		o.Planet, o.Saved = h.client.Planet(), h.client.Save()
+	}
+	c, err := client.New(o)
+	if err != nil {
+		return err
+	}
+	c.SetLabel(h.number)
+	const lowest, ports = 20_000, 45_500 // as OneService::_getRandomPort chooses
+	h.client, h.isRunning, h.secondPort = c, true, uint16(lowest+hs.random.IntN(ports))
+	h.scheduleTick(hs.env.Now + after.Milliseconds())
+	return nil
+}
+
+// Stop stops the client.
+func (h *Home) Stop() {
+	h.homes.lock()
+	defer h.homes.mu.Unlock()
+	h.isRunning = false
+	h.closeTunnel()
+}
+
+// Do calls f with the client, unless that is stopped or asleep.
+func (h *Home) Do(f func(*client.Client, *client.Env)) {
+	h.homes.lock()
+	defer h.homes.mu.Unlock()
+	if h.isActive() {
+		f(h.client, &h.homes.env)
+		h.keepTicking()
+	}
+}
+
+// Inspect calls f with the client that has run last, which must not be changed.
+func (h *Home) Inspect(f func(c *client.Client, now int64)) {
+	h.homes.lock()
+	defer h.homes.mu.Unlock()
+	f(h.client, h.homes.env.Now)
+}
+
+// ChangeRouter calls f with the router.
+func (h *Home) ChangeRouter(f func(*Router)) {
+	h.homes.lock()
+	defer h.homes.mu.Unlock()
+	f(&h.o.Router)
+}
+
+// PublicIPv4 returns the present address of the router.
+func (h *Home) PublicIPv4() (a netip.Addr) {
+	h.ChangeRouter(func(r *Router) { a = r[0].External[0] })
+	return a
+}
+
+// Renumber gives the router its next IPv4 address, which ends all connections of that family.
+func (h *Home) Renumber() {
+	h.ChangeRouter(func(r *Router) {
+		b := r[0].External[0].As4()
+		b[3] = b[3]%250 + 1
+		r[0].External[0] = netip.AddrFrom4(b)
+		r[0].Forget()
+		h.closeTunnel()
+	})
+}
+
+// Move takes the machine to another LAN.
+func (h *Home) Move() {
+	h.Renumber()
+	h.Do(func(c *client.Client, _ *client.Env) { c.ChangeLAN() })
+}
+
+// Suspend puts the machine to sleep, or wakes it.
+func (h *Home) Suspend(asleep bool) {
+	h.homes.lock()
+	defer h.homes.mu.Unlock()
+	h.isAsleep = asleep
+	if h.isActive() {
+		h.scheduleTick(h.homes.env.Now)
+		h.readTunnel()
+	}
+}
+
+func (h *Home) isActive() bool { return h.isRunning && !h.isAsleep }
+
+func (h *Home) scheduleTick(ms int64) {
+	h.tickAt = ms
+	h.homes.schedule.add(time.UnixMilli(ms), event{home: h.number})
+}
+
+// keepTicking schedules a tick if the client needs one before the next. A client that has not had its first tick is still starting.
+func (h *Home) keepTicking() {
+	if next := h.client.Next(); next != 0 && (h.tickAt == 0 || next < h.tickAt) {
+		h.scheduleTick(next)
+	}
+}
+
+func (h *Home) tick() {
+	now := h.homes.env.Now
+	switch {
+	case !h.isActive():
+		h.tickAt = 0
+	case now >= h.tickAt:
+		h.tickAt = 0
+		h.client.Tick(&h.homes.env)
+		h.keepTicking()
+	case h.client.Next() == 0: // its start lies beyond the horizon
+		h.scheduleTick(h.tickAt)
+	}
+}
+
+// local returns the endpoint of a socket inside the LAN. Each family has the usual port, and may have a second one.
+func (h *Home) local(s client.Socket) netip.AddrPort {
+	address, index := netip.IPv4Unspecified(), int(s)
+	if v4 := h.o.Client.Sockets[0]; index >= v4 {
+		address, index = netip.IPv6Unspecified(), index-v4
+	}
+	if index == 0 {
+		return netip.AddrPortFrom(address, firstPort)
+	}
+	return netip.AddrPortFrom(address, h.secondPort)
+}
+
+func (h *Home) natFor(a netip.Addr) *sim.NAT {
+	if a.Is4() {
+		return &h.o.Router[0]
+	}
+	return &h.o.Router[1]
+}
+
+func (h *Home) send(from client.Socket, to netip.AddrPort, ttl uint8, b []byte) {
+	outside, _ := h.natFor(to.Addr()).Out(h.homes.env.Now, h.local(from), to)
+	if ttl == 0 { // a low TTL ends behind the router
+		h.homes.o.Send(outside, to, b)
+	}
+}
+
+func (h *Home) receive(d *datagram) {
+	nat := h.natFor(d.to.Addr())
+	if !slices.Contains(nat.External[:], d.to.Addr()) {
+		return
+	}
+	local, isOpen := nat.In(h.homes.env.Now, d.to.Port(), d.to.Addr().Is6(), d.from)
+	if !isOpen || !h.isActive() {
+		return
+	}
+	for s := range client.Socket(h.client.Locals()) {
+		if h.local(s) == local {
+			h.client.Receive(&h.homes.env, s, d.from, d.payload)
+			h.keepTicking()
+			return
+		}
+	}
+}

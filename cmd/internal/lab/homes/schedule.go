@@ -1,0 +1,91 @@
+package homes
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// event is a datagram for a home, or a tick of its client.
+type event struct {
+	home     int
+	datagram *datagram // nil: a tick
+}
+
+type datagram struct {
+	from, to netip.AddrPort
+	payload  []byte
+}
+
+// horizon is how many ms ahead events are kept. A later one comes at the horizon; a tick then does nothing but ask for the next.
+const horizon = 1 << 14
+
+// schedule is a timing wheel with a slot for each millisecond.
+type schedule struct {
+	earlier chan struct{} // an event is due before the runner would wake up
+
+	mu      sync.Mutex // guards what follows; no other lock is taken while it is held
+	slots   [horizon][]event
+	done    int64 // the last millisecond whose events were taken
+	wakesAt int64
+}
+
+func (s *schedule) begin() {
+	s.earlier = make(chan struct{}, 1)
+	s.done = time.Now().UnixMilli()
+}
+
+// add schedules an event for the first whole millisecond that is not before a time.
+func (s *schedule) add(at time.Time, e event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ms := at.Add(time.Millisecond - 1).UnixMilli()
+	ms = min(max(ms, s.done+1), s.done+horizon)
+	s.slots[ms%horizon] = append(s.slots[ms%horizon], e)
+	if ms < s.wakesAt {
+		s.wakesAt = ms
+		select {
+		case s.earlier <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// take returns the events of the first slot that is due and has any. If there are none, it returns when to ask again.
+func (s *schedule) take(now int64) (events []event, next int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for s.done < now {
+		s.done++
+		if slot := &s.slots[s.done%horizon]; len(*slot) > 0 {
+			events, *slot = *slot, nil
+			return events, now
+		}
+	}
+	const longestSleep = 1000 // keeps the horizon ahead of the present
+	s.wakesAt = now + 1
+	for s.wakesAt < now+longestSleep && len(s.slots[s.wakesAt%horizon]) == 0 {
+		s.wakesAt++
+	}
+	return nil, s.wakesAt
+}
+
+// run passes the events to handle when they are due, until ctx ends.
+func (s *schedule) run(ctx context.Context, handle func([]event)) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for ctx.Err() == nil {
+		events, next := s.take(time.Now().UnixMilli())
+		if len(events) > 0 {
+			handle(events)
+			continue
+		}
+		timer.Reset(time.Until(time.UnixMilli(next)))
+		select {
+		case <-ctx.Done():
+		case <-s.earlier:
+		case <-timer.C:
+		}
+	}
+}
