@@ -2,16 +2,17 @@ package daemon
 
 import (
 	"fmt"
-	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -20,24 +21,13 @@ const natForgets = 30 * time.Second
 
 // simClient is a model of a real client in a city, optionally behind a NAT. It uses all roots of its planet.
 type simClient struct {
-	fleet  *twoRoots
-	c      *client.Client
-	env    client.Env
+	*homes.Home
+	family *client.Family
 	place  place
 	nat    bool // its NAT admits only endpoints that it has sent to
-	conns  []udp.Conn
-	events chan func()
-	done   chan struct{}
 
-	mu     sync.Mutex // guards what follows
-	opened map[hole]time.Time
+	mu     sync.Mutex // guards pushes
 	pushes []push
-}
-
-// hole is a NAT mapping.
-type hole struct {
-	socket int
-	from   netip.AddrPort
 }
 
 // push is a redirect that a client followed, or a push that it refused.
@@ -67,38 +57,23 @@ func (f *twoRoots) startClient(family string, id *vl1.SecretIdentity, addr netip
 	if err != nil {
 		f.Fatal(err)
 	}
-	n := len(f.clients)
-	g := &simClient{
-		fleet: f, place: at, nat: nat, events: make(chan func()), done: make(chan struct{}), opened: map[hole]time.Time{},
+	g := &simClient{family: fam, place: at, nat: nat}
+	router := sim.NAT{Kind: sim.PortRestricted, KeepsPorts: true, Timeout: natForgets.Milliseconds(), External: [2]netip.Addr{addr}}
+	if !nat {
+		router.Kind, router.Timeout = sim.FullCone, math.MaxInt32
 	}
-	o := client.Options{Family: fam, Identity: id, Planet: f.planet, Seed: f.seed + uint64(n), Sockets: [2]int{2, 0}, Jitter: 60}
-	if g.c, err = client.New(o); err != nil {
+	g.Home = f.homes.Add(homes.HomeOptions{
+		Client: client.Options{Family: fam, Identity: id, Planet: f.planet, Sockets: [2]int{2, 0}, Jitter: 60},
+		Router: homes.Router{router}, Notice: g.note,
+	})
+	if err := g.Start(0); err != nil {
 		f.Fatal(err)
 	}
-	var senders []udp.Sender
-	for local, port := range []uint16{9993, 29993} {
-		conn, err := f.udp.Listen(netip.AddrPortFrom(addr, port), udp.Options{})
-		if err != nil {
-			f.Fatal(err)
-		}
-		g.conns = append(g.conns, conn)
-		senders = append(senders, conn.NewSender(1))
-		f.ending.Go(func() { g.read(conn, local) })
-	}
-	g.env.Send = func(c *client.Client, from client.Socket, to netip.AddrPort, _ uint8, b []byte) {
-		local := c.Local(from, to.Addr())
-		g.mu.Lock()
-		g.opened[hole{local, to}] = time.Now()
-		g.mu.Unlock()
-		_, _ = senders[local].Write([]udp.Message{{Buf: slices.Clone(b), N: len(b), Addr: to}})
-	}
-	g.env.Notice = g.note
-	f.ending.Go(g.live)
 	f.clients = append(f.clients, g)
 	return g
 }
 
-func (g *simClient) note(_ *client.Client, n client.Notice) {
+func (g *simClient) note(n client.Notice) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch n.Kind {
@@ -110,80 +85,32 @@ func (g *simClient) note(_ *client.Client, n client.Notice) {
 	}
 }
 
-func (g *simClient) leave() {
-	close(g.done)
-	for _, c := range g.conns {
-		_ = c.Close()
-	}
-}
-
-func (g *simClient) live() {
-	for {
-		g.env.Now = time.Now().UnixMilli()
-		g.c.Tick(&g.env)
-		wait := time.NewTimer(time.Duration(max(1, g.c.Next()-time.Now().UnixMilli())) * time.Millisecond)
-		select {
-		case <-g.done:
-			return
-		case f := <-g.events:
-			g.env.Now = time.Now().UnixMilli()
-			f()
-		case <-wait.C:
-		}
-		wait.Stop()
-	}
-}
-
-func (g *simClient) read(conn udp.Conn, local int) {
-	batch := []udp.Message{{Buf: make([]byte, 2*vl1.MaxPacket)}}
-	for {
-		n, err := conn.Read(batch)
-		if err != nil {
-			return
-		}
-		if n == 0 || !g.lets(local, batch[0].Addr) {
-			continue
-		}
-		b, from := slices.Clone(batch[0].Buf[:batch[0].N]), batch[0].Addr
-		select {
-		case g.events <- func() { g.c.Receive(&g.env, g.c.SocketOf(local), from, b) }:
-		case <-g.done:
-			return
-		}
-	}
-}
-
-// lets reports whether its NAT lets a packet in.
-func (g *simClient) lets(local int, from netip.AddrPort) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return !g.nat || time.Since(g.opened[hole{local, from}]) < natForgets
-}
-
 // closeNAT makes its NAT forget the members of a root.
-func (g *simClient) closeNAT(root *world) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.DeleteFunc(g.opened, func(h hole, _ time.Time) bool { return root.owner(h.from) != nil })
+func (g *simClient) closeNAT(root *world) { root.closeNATOf(g.Home) }
+
+func (w *world) closeNATOf(h *homes.Home) {
+	h.ChangeRouter(func(r *homes.Router) {
+		for family := range r {
+			r[family].ForgetIf(func(remote netip.AddrPort) bool { return w.owner(remote) != nil })
+		}
+	})
 }
 
-// ask runs f on the client's goroutine, between two events.
-func (g *simClient) ask(f func()) {
-	done := make(chan struct{})
-	select {
-	case g.events <- func() { f(); close(done) }:
-		<-done
-	case <-g.done:
-	}
+// routeOf returns the endpoint to which a client sends its packets for the root, and when it last heard from there.
+func (w *world) routeOf(h *homes.Home) (at netip.AddrPort, heard time.Time) {
+	h.Inspect(func(c *client.Client, now int64) {
+		var ms int64
+		at, ms = c.Route(w.root().Address, now)
+		heard = time.UnixMilli(ms)
+	})
+	return at, heard
 }
 
 // uses returns the member of w to which the client sends its packets, or nil. It also returns when the client last heard from that
 // member.
 func (g *simClient) uses(w *world) (h *host, heard time.Time) {
-	var at netip.AddrPort
-	var ms int64
-	g.ask(func() { at, ms = g.c.Route(w.root().Address, g.env.Now) })
-	return w.owner(at), time.UnixMilli(ms)
+	at, heard := w.routeOf(g.Home)
+	return w.owner(at), heard
 }
 
 // served reports whether the client uses a running member, and has heard from it after since.
@@ -224,7 +151,7 @@ func (e *earth) isCut(h *host, g *simClient) bool {
 // record returns the client's record from the leader's state.
 func (g *simClient) record(w *world) (rec table.Record) {
 	if l := w.leads(); l != nil {
-		l.cluster.View().Peer(g.c.Address(), &rec)
+		l.cluster.View().Peer(g.Address(), &rec)
 	}
 	return rec
 }

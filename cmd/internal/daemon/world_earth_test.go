@@ -1,13 +1,17 @@
 package daemon
 
 import (
+	"context"
 	"math/rand/v2"
+	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/cities"
+	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/mux/muxtest"
 	"github.com/rootd/rootd/transport/udp/udptest"
@@ -21,6 +25,7 @@ type earth struct {
 	shut   uint16   // the port that the networks of all clients block; 0: none
 	udp    *udptest.Network
 	tcp    *muxtest.Network
+	homes  *homes.Homes // the simulated clients
 	web    web
 	digest *digest // nil unless the run is a replay
 
@@ -29,17 +34,18 @@ type earth struct {
 	firstHextet uint16               // of their IPv6 addresses
 	configure   func(*host, *Config) // changes the configuration of each member that starts; may be nil
 
-	mu     sync.Mutex // guards the following; lock order: the networks first, then mu
-	rnd    *rand.Rand // of the network
-	rtt    func(a, b int) time.Duration
-	places map[netip.Addr]place
-	next   int             // number of the next place
-	cuts   map[[2]int]bool // from, to: places
-	stalls map[int]time.Time
-	loss   float64                                              // share of datagrams between members that is lost
-	bad    float64                                              // share of all datagrams that is lost
-	drops  firewall                                             // nil: none
-	filter func(to netip.AddrPort, datagram []byte) (drop bool) // nil: none
+	mu        sync.Mutex // guards the following; lock order: the networks first, then mu
+	rnd       *rand.Rand // of the network
+	rtt       func(a, b int) time.Duration
+	places    map[netip.Addr]place
+	next      int             // number of the next place
+	cuts      map[[2]int]bool // from, to: places
+	stalls    map[int]time.Time
+	unplugged []netip.Addr
+	loss      float64                                              // share of datagrams between members that is lost
+	bad       float64                                              // share of all datagrams that is lost
+	drops     firewall                                             // nil: none
+	filter    func(to netip.AddrPort, datagram []byte) (drop bool) // nil: none
 
 	weather map[[2]int]weather // from, to: places
 	traffic traffic
@@ -79,8 +85,15 @@ func newEarth(t testing.TB, seed uint64) *earth {
 		e.tcp.SetObserver(e.digest.addPacket)
 	}
 	e.setFate(e.fate)
+	e.homes = homes.Start(t.Context(), homes.Options{Seed: seed, Send: e.udp.Inject, Dial: e.dialRelay})
+	e.udp.SetSink(e.homes.Arrive)
+	t.Cleanup(e.homes.Stop)
 	e.setLoss(0)
 	return e
+}
+
+func (e *earth) dialRelay(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
+	return e.tcp.Host(from).Dial(ctx, to.String())
 }
 
 // setFate sets the function that decides about each datagram.
@@ -136,6 +149,9 @@ func (e *earth) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 	if e.drops != nil && e.drops(from, to, a.member && b.member) || e.filter != nil && e.filter(to, datagram) {
 		f.Drop = true
 	}
+	if slices.Contains(e.unplugged, from.Addr()) || slices.Contains(e.unplugged, to.Addr()) {
+		f.Drop = true
+	}
 	now := time.Now()
 	for _, p := range [...]place{a, b} {
 		if until := e.stalls[p.number]; until.After(now) {
@@ -143,6 +159,13 @@ func (e *earth) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 		}
 	}
 	return f
+}
+
+// unplug loses all datagrams from and to an address.
+func (e *earth) unplug(a netip.Addr) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.unplugged = append(e.unplugged, a)
 }
 
 // firewall reports whether a datagram is dropped.

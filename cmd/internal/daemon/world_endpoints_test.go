@@ -43,7 +43,7 @@ func (h *host) unreached() []netip.AddrPort {
 
 // route returns the endpoint of w to which the client sends its packets.
 func (g *simClient) route(w *world) (at netip.AddrPort) {
-	g.ask(func() { at, _ = g.c.Route(w.root().Address, g.env.Now) })
+	at, _ = w.routeOf(g.Home)
 	return at
 }
 

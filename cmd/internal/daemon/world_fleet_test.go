@@ -60,11 +60,7 @@ func withTwoRoots(t *testing.T, seed uint64, change func(*earth), f func(*twoRoo
 		fl := &twoRoots{world: newWorld(t, e, "alice", 0), bob: newWorld(t, e, "bob", 1)}
 		defer fl.bob.stopAll()
 		defer fl.stopAll()
-		defer func() {
-			for _, g := range fl.clients {
-				g.leave()
-			}
-		}()
+		defer e.homes.Stop() // or the members would hand the clients over as they stop
 		f(fl)
 	})
 }
@@ -226,7 +222,7 @@ func (l *loss) times() string {
 		if !ok {
 			d = 1 << 62
 		}
-		name := g.c.Family().Name
+		name := g.family.Name
 		by[name], by["all"] = append(by[name], d), append(by["all"], d)
 	}
 	var parts []string

@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // startPredicting restarts all members with the prediction of ports. Other worlds lack it, because they need relayed pairs, and their
@@ -37,12 +39,12 @@ func (w *world) addHomeBehind(kind string, city, number int, family string) *hom
 	}
 	h := w.addHomeIn(city, number, family, sim.Symmetric, false)
 	w.ending.Go(h.shareNAT)
-	h.do(func() {
-		h.nat.Ports = nil
+	h.ChangeRouter(func(r *homes.Router) {
+		r[0].Ports = nil
 		for port := range uint16(20_000) {
-			h.nat.Ports = append(h.nat.Ports, 41_000+port)
+			r[0].Ports = append(r[0].Ports, 41_000+port)
 		}
-		if ports := h.nat.Ports; kind == admin.NATRandom {
+		if ports := r[0].Ports; kind == admin.NATRandom {
 			rand.New(rand.NewPCG(1, uint64(number))).Shuffle(len(ports), func(i, j int) { ports[i], ports[j] = ports[j], ports[i] })
 		}
 	})
@@ -51,13 +53,8 @@ func (w *world) addHomeBehind(kind string, city, number int, family string) *hom
 
 // shareNAT lets other machines take ten ports a second.
 func (h *home) shareNAT() {
-	for {
-		select {
-		case <-h.done:
-			return
-		case <-time.After(100 * time.Millisecond):
-			h.do(func() { h.nat.First++ })
-		}
+	for wait.For(h.ctx, 100*time.Millisecond) {
+		h.ChangeRouter(func(r *homes.Router) { r[0].First++ })
 	}
 }
 
@@ -66,7 +63,7 @@ func (h *home) shownNAT() (kind string, outcomes []string) {
 	m := h.w.hosts[0].current.member
 	state := m.cluster.View().State()
 	var record table.Record
-	m.cluster.View().Peer(h.c.Address(), &record)
+	m.cluster.View().Peer(h.Address(), &record)
 	n := m.newPeerDescriber(state).describe(h.w.Context(), record)[0].NAT
 	if n == nil {
 		return "", nil

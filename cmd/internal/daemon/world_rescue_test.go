@@ -63,7 +63,7 @@ func (f *twoRoots) followers() []*host {
 	leads := f.leader().host
 	patient := map[*host]int{}
 	for _, g := range f.clients {
-		if h, _ := g.uses(f.world); h != nil && g.c.Family().Index >= 5 {
+		if h, _ := g.uses(f.world); h != nil && g.family.Index >= 5 {
 			patient[h]++
 		}
 	}
@@ -85,14 +85,14 @@ func (l *loss) verify(oldMayFall time.Duration) {
 	var fell []string
 	for _, g := range l.clients {
 		if _, ok := l.back[g]; !ok {
-			t.Errorf("%v (%v, NAT %v) is not back; record %+v, pushes %+v", g.c.Address(), g.c.Family(), g.nat, g.record(l.f.world), g.pushed(l.f.world, l.at))
+			t.Errorf("%v (%v, NAT %v) is not back; record %+v, pushes %+v", g.Address(), g.family, g.nat, g.record(l.f.world), g.pushed(l.f.world, l.at))
 		}
 		mayFall := untilPinned
-		if g.c.Family().Index < 5 {
+		if g.family.Index < 5 {
 			mayFall = oldMayFall
 		}
 		if l.fell[g] > mayFall {
-			fell = append(fell, fmt.Sprintf("%v (%v) for %v", g.c.Address(), g.c.Family(), l.fell[g]))
+			fell = append(fell, fmt.Sprintf("%v (%v) for %v", g.Address(), g.family, l.fell[g]))
 		}
 	}
 	// Clients do not acknowledge a redirect. With packet loss, one client may have to detect the dead member by itself.
@@ -107,7 +107,7 @@ func (l *loss) verify(oldMayFall time.Duration) {
 	}
 	for _, g := range l.others {
 		if pushes := g.pushed(l.f.world, l.at); len(pushes) > 0 {
-			t.Errorf("%v (%v) of another member was pushed after the loss at %v: %v; record %+v", g.c.Address(), g.c.Family(), l.at, pushes, g.record(l.f.world).Handoff)
+			t.Errorf("%v (%v) of another member was pushed after the loss at %v: %v; record %+v", g.Address(), g.family, l.at, pushes, g.record(l.f.world).Handoff)
 		}
 	}
 	l.f.logEvent("%d of %d were pushed, at most %d times", pushed, len(l.clients), most)
@@ -183,7 +183,7 @@ func TestRescueWithoutBob(t *testing.T) {
 			} else if g.nat && !back {
 				waiting++
 			} else {
-				t.Errorf("%v, NAT %v: back %v", g.c.Address(), g.nat, back)
+				t.Errorf("%v, NAT %v: back %v", g.Address(), g.nat, back)
 			}
 		}
 		shown := 0
@@ -244,18 +244,18 @@ func TestFalseAlarm(t *testing.T) {
 		for _, g := range f.clients {
 			where[g] = g.attached(f.world)
 			if !g.served(f.world, back.Add(-5*time.Minute)) {
-				t.Errorf("%v (%v) is not served", g.c.Address(), g.c.Family())
+				t.Errorf("%v (%v) is not served", g.Address(), g.family)
 			}
 		}
 		time.Sleep(10 * time.Minute)
 		wandered := 0
 		for _, g := range f.clients {
-			if at := g.attached(f.world); at != where[g] && g.c.Family().Index >= 5 { // older clients keep sending HELLO to all members
-				f.logEvent("%v (NAT %v) went from member %d to %d; record %+v", g.c.Address(), g.nat, where[g], at, g.record(f.world))
+			if at := g.attached(f.world); at != where[g] && g.family.Index >= 5 { // older clients keep sending HELLO to all members
+				f.logEvent("%v (NAT %v) went from member %d to %d; record %+v", g.Address(), g.nat, where[g], at, g.record(f.world))
 				wandered++
 			}
 			if !g.served(f.world, time.Now().Add(-5*time.Minute)) {
-				t.Errorf("%v (%v) is not served ten minutes later", g.c.Address(), g.c.Family())
+				t.Errorf("%v (%v) is not served ten minutes later", g.Address(), g.family)
 			}
 		}
 		most, refused, _ := l.pushes(f.clients)

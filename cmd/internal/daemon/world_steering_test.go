@@ -154,7 +154,7 @@ func TestNearestMember(t *testing.T) {
 				if arrival.moves > uint64(2**globeDevices) || arrival.failedMoves > 0 {
 					t.Error("devices have moved more than once, or moves have failed")
 				}
-				x := g.explain(g.hosts[0], g.clients[0].c.Address().String())
+				x := g.explain(g.hosts[0], g.clients[0].Address().String())
 				if located := x.Position != "" && x.Costs[0].Km >= 0; located != (g.configure != nil) {
 					t.Errorf("positions are known: %v", located)
 				}
@@ -267,7 +267,7 @@ func TestProbesOfOneMemberFail(t *testing.T) {
 			return h == best
 		})
 		time.Sleep(25 * time.Second)
-		x := g.explain(g.hostIn(amsterdam), device.c.Address().String())
+		x := g.explain(g.hostIn(amsterdam), device.Address().String())
 		isUnknown := func(c admin.Cost) bool { return c.Member == blocked.name && c.Unknown && c.Cost == 0 }
 		waits := x.Reason == "waiting for measurements" && slices.Equal(x.Awaited, []string{blocked.name})
 		if !x.Own || !waits || !slices.ContainsFunc(x.Costs, isUnknown) {
@@ -275,7 +275,7 @@ func TestProbesOfOneMemberFail(t *testing.T) {
 		}
 		g.setFirewall(nil)
 		g.until("the measurement is repeated", 2*time.Minute, func() bool {
-			return g.explain(best, device.c.Address().String()).Reason == "best"
+			return g.explain(best, device.Address().String()).Reason == "best"
 		})
 		if x := g.explain(best, "203.0.113.7"); x.Best != "" || x.Target != "" || x.Reason != "position unknown" {
 			t.Errorf("for an address of which nothing is known, explain says %+v", x)

@@ -52,7 +52,7 @@ func (tr *trial) addCrowd() {
 	for i, id := range ids {
 		o := homes.HomeOptions{
 			Client: client.Options{Identity: id, Sockets: [2]int{2, 0}, Agreed: agreed},
-			Router: tr.homes.Linux([]labnet.NAT{labnet.Ordinary, labnet.Forgetful}[i%2]),
+			Router: tr.fleet.homes.Linux([]labnet.NAT{labnet.Ordinary, labnet.Forgetful}[i%2]),
 		}
 		if i < c.inNetworks {
 			o.Client.Networks, o.Client.Private, o.Client.Subscribes = []uint64{uint64(tr.network(1 + i/devicesOfANetwork))}, true, true

@@ -109,7 +109,7 @@ func (tr *trial) addHome(name string, at site, o homes.HomeOptions) *homes.Home 
 	tr.Lock()
 	tr.sites = append(tr.sites, at)
 	tr.Unlock()
-	return tr.homes.Add(o)
+	return tr.fleet.homes.Add(o)
 }
 
 func (tr *trial) addNodes() {
@@ -142,7 +142,7 @@ func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity) *node {
 	n.ip = stored.Addresses[0]
 	o := homes.HomeOptions{
 		Client: client.Options{Identity: id, Networks: []uint64{uint64(tr.network(0))}, Private: true, Announces: true, Subscribes: true},
-		Router: tr.homes.Linux(plan.NAT),
+		Router: tr.fleet.homes.Linux(plan.NAT),
 		Deliver: func(c *client.Client, e *client.Env, from vl1.Address, _ uint8, packet []byte) {
 			tr.deliver(n, c, e, from, packet)
 		},
@@ -257,7 +257,7 @@ func answersWith(message []byte, ip netip.Addr) bool {
 
 // noteRelay notes through which member a node sends to another. The caller holds the lock.
 func (tr *trial) noteRelay(from netip.Addr, to *server, datagram []byte) {
-	number, isHome := tr.homes.Number(from)
+	number, isHome := homes.Number(from)
 	if !isHome || number >= len(tr.nodes) {
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
 	"net/netip"
 	"os"
 	"slices"
@@ -75,7 +74,6 @@ type trial struct {
 	out      io.Writer
 
 	servers []*server
-	homes   *homes.Homes
 	sites   []site // of the homes, by their numbers
 	nodes   []*node
 	crowd   *crowd // nil: none
@@ -112,14 +110,7 @@ func inTrial(t *testing.T, s scenario.Scenario, out io.Writer, f func(*trial)) {
 		defer cancel()
 		tr.fleet, tr.ctx = fleet, ctx
 		tr.Trial = faults.New(faults.Options{Seed: s.Seed, Machines: machines{tr}, Wait: s.Wait, Log: out, Diary: out, Changed: tr.cutStreams})
-		tr.homes = homes.Start(ctx, homes.Options{
-			Seed: s.Seed, First4: netip.MustParseAddr("64.0.0.0"), First6: netip.MustParseAddr("2a01::"), Send: fleet.udp.Inject,
-			Dial: func(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
-				return fleet.tcp.Host(from).Dial(ctx, to.String())
-			},
-		})
-		defer tr.homes.Stop()
-		fleet.udp.SetSink(tr.homes.Arrive)
+		defer fleet.homes.Stop()
 		tr.startServers()
 		tr.startDevices()
 		f(tr)
@@ -214,7 +205,7 @@ func (tr *trial) writeSteps(file string) {
 
 // siteOf returns the site that has an address, or nil. It computes, because a crowd asks twice for each packet. The caller holds the lock.
 func (tr *trial) siteOf(a netip.Addr) *site {
-	if number, isHome := tr.homes.Number(a); isHome {
+	if number, isHome := homes.Number(a); isHome {
 		if number >= len(tr.sites) {
 			return nil
 		}

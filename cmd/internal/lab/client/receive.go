@@ -9,7 +9,7 @@ import (
 
 // Receive handles one datagram that arrived on a socket. It may change b.
 func (c *Client) Receive(e *Env, s Socket, from netip.AddrPort, b []byte) {
-	if c.unbound {
+	if c.unbound || (c.tunnel != nil && c.tunnel.mode == OnlyTCP) {
 		return
 	}
 	if c.tunnel != nil {

@@ -22,7 +22,7 @@ type HomeOptions struct {
 	Trace   func(isSent bool, at netip.AddrPort, p vl1.Packet)
 }
 
-// Router has a NAT for each address family. [Homes.Add] sets their addresses.
+// Router has a NAT for each address family. [Homes.Add] gives both their addresses, unless the first has some.
 type Router [2]sim.NAT
 
 // Linux returns a model of the lab's router of a kind. It lets in only answers, also for IPv6.
@@ -45,8 +45,9 @@ func (hs *Homes) Linux(kind internet.NAT) Router {
 
 // Home is a machine with a client, behind a router of its own.
 type Home struct {
-	homes  *Homes
-	number int
+	homes    *Homes
+	number   int
+	isPlaced bool // it has chosen its addresses
 
 	// homes.mu guards the rest.
 	o          HomeOptions
@@ -65,15 +66,28 @@ func (hs *Homes) Add(o HomeOptions) *Home {
 	hs.lock()
 	defer hs.mu.Unlock()
 	h := &Home{homes: hs, number: len(hs.all), o: o}
+	external := o.Router[0].External
+	h.isPlaced = external[0].IsValid()
+	if !h.isPlaced {
+		external = addresses(h.number)
+	}
 	for family := range h.o.Router {
 		nat := &h.o.Router[family]
-		nat.External = hs.addresses(h.number)
+		nat.External = external
 		if len(nat.Ports) > 0 {
 			nat.First = hs.random.IntN(len(nat.Ports))
 		}
 	}
+	h.notePlace()
 	hs.all = append(hs.all, h)
 	return h
+}
+
+func (h *Home) notePlace() {
+	if h.isPlaced {
+		h.homes.placed[h.o.Router[0].External[0]] = h
+		h.homes.placed[h.o.Router[1].External[1]] = h
+	}
 }
 
 // Address returns the address of the client.
@@ -130,6 +144,7 @@ func (h *Home) ChangeRouter(f func(*Router)) {
 	h.homes.lock()
 	defer h.homes.mu.Unlock()
 	f(&h.o.Router)
+	h.notePlace()
 }
 
 // PublicIPv4 returns the present address of the router.
@@ -170,7 +185,7 @@ func (h *Home) isActive() bool { return h.isRunning && !h.isAsleep }
 
 func (h *Home) scheduleTick(ms int64) {
 	h.tickAt = ms
-	h.homes.schedule.add(time.UnixMilli(ms), event{home: h.number})
+	h.homes.schedule.add(time.UnixMilli(ms), event{ticks: h})
 }
 
 // keepTicking schedules a tick if the client needs one before the next. A client that has not had its first tick is still starting.

@@ -20,8 +20,6 @@ import (
 // Options connect the homes with their internet.
 type Options struct {
 	Seed uint64
-	// First4 and First6 begin the public addresses. Each home has the next /24 and the next /64.
-	First4, First6 netip.Addr
 	// Send sends a datagram from a router. It must not keep b.
 	Send func(from, to netip.AddrPort, b []byte)
 	// Dial opens a TCP connection from a router. Only clients with a relay need it.
@@ -40,6 +38,7 @@ type Homes struct {
 
 	mu     sync.Mutex // guards what follows, and all homes
 	all    []*Home
+	placed map[netip.Addr]*Home // those that have addresses of their own choice
 	env    client.Env
 	random *rand.Rand
 }
@@ -47,7 +46,7 @@ type Homes struct {
 // Start returns a set without homes. It runs until ctx ends or [Homes.Stop] is called.
 func Start(ctx context.Context, o Options) *Homes {
 	const firstPort, ports = 20_000, 20_000
-	hs := &Homes{o: o, random: rand.New(rand.NewPCG(o.Seed, 7))}
+	hs := &Homes{o: o, placed: map[netip.Addr]*Home{}, random: rand.New(rand.NewPCG(o.Seed, 7))}
 	for port := range uint16(ports) {
 		hs.ascending = append(hs.ascending, firstPort+port)
 	}
@@ -67,14 +66,20 @@ func (hs *Homes) Stop() {
 	hs.ending.Wait()
 }
 
-// Number returns the number of the home that has a public address, or would have it.
-func (hs *Homes) Number(a netip.Addr) (n int, isHome bool) {
-	const most = 2 << 20 // with 64.0.0.0, these end before the range of the carriers' NATs
+// Unless a home chooses its addresses, it has a /24 from 64.0.0.0 on, and a /64 from 2a01:: on. So a crowd needs no table of addresses.
+const (
+	firstPrefix24 = 64 << 16
+	firstPrefix64 = 0x2a01 << 48
+)
+
+// Number returns the number of the home that gets a public address if it chooses none.
+func Number(a netip.Addr) (n int, isHome bool) {
+	const most = 2 << 20 // these end before the range of the carriers' NATs
 	var offset uint64
 	if a.Is4() {
-		offset = uint64(prefix24(a) - prefix24(hs.o.First4))
+		offset = uint64(prefix24(a) - firstPrefix24)
 	} else {
-		offset = prefix64(a) - prefix64(hs.o.First6)
+		offset = prefix64(a) - firstPrefix64
 	}
 	return int(offset), offset < most
 }
@@ -90,20 +95,29 @@ func prefix64(a netip.Addr) uint64 {
 }
 
 // addresses returns the first public addresses of a home.
-func (hs *Homes) addresses(number int) [2]netip.Addr {
+func addresses(number int) [2]netip.Addr {
 	var v4 [4]byte
 	var v6 [16]byte
-	binary.BigEndian.PutUint32(v4[:], (prefix24(hs.o.First4)+uint32(number))<<8|1)
-	binary.BigEndian.PutUint64(v6[:], prefix64(hs.o.First6)+uint64(number))
+	binary.BigEndian.PutUint32(v4[:], (firstPrefix24+uint32(number))<<8|1)
+	binary.BigEndian.PutUint64(v6[:], firstPrefix64+uint64(number))
 	v6[15] = 1
 	return [2]netip.Addr{netip.AddrFrom4(v4), netip.AddrFrom16(v6)}
 }
 
 // Arrive takes a datagram from the internet, which reaches its router after a delay. It may be called from within [Options.Send].
 func (hs *Homes) Arrive(from, to netip.AddrPort, b []byte, delay time.Duration) {
-	if number, isHome := hs.Number(to.Addr()); isHome {
-		hs.schedule.add(time.Now().Add(delay), event{home: number, datagram: &datagram{from, to, slices.Clone(b)}})
+	hs.schedule.add(time.Now().Add(delay), event{datagram: &datagram{from, to, slices.Clone(b)}})
+}
+
+// homeAt returns the home that has an address or has had it, or nil.
+func (hs *Homes) homeAt(a netip.Addr) *Home {
+	if h := hs.placed[a]; h != nil {
+		return h
 	}
+	if number, isHome := Number(a); isHome && number < len(hs.all) {
+		return hs.all[number]
+	}
+	return nil
 }
 
 // handle runs the events of one millisecond.
@@ -111,13 +125,10 @@ func (hs *Homes) handle(events []event) {
 	hs.lock()
 	defer hs.mu.Unlock()
 	for _, e := range events {
-		if e.home >= len(hs.all) {
-			continue
-		}
-		if h := hs.all[e.home]; e.datagram != nil {
+		if e.ticks != nil {
+			e.ticks.tick()
+		} else if h := hs.homeAt(e.datagram.to.Addr()); h != nil {
 			h.receive(e.datagram)
-		} else {
-			h.tick()
 		}
 	}
 }

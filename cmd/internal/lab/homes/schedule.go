@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// event is a datagram for a home, or a tick of its client.
+// event is a datagram for a home, or a tick of its client. One of the fields is nil.
 type event struct {
-	home     int
-	datagram *datagram // nil: a tick
+	datagram *datagram
+	ticks    *Home
 }
 
 type datagram struct {

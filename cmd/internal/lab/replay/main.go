@@ -39,6 +39,8 @@ type options struct {
 
 	seeds      []uint64
 	test       string
+	short      bool
+	packets    bool
 	twice      bool
 	onlyRepeat bool
 	shrink     bool
@@ -108,6 +110,8 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.Float64Var(&s.InNetworks, "in-networks", s.InNetworks, "share of the crowd that is in networks")
 	flags.Float64Var(&s.Cores, "cores", s.Cores, "cores of each member; each comes with 2 GiB")
 	flags.StringVar(&o.test, "test", "", "run the tests of whole members that match this `regexp`, in place of the faults")
+	flags.BoolVar(&o.short, "short", false, "with -test: run the short form of the tests")
+	flags.BoolVar(&o.packets, "packets", false, "print a line for each packet, to find where two runs part")
 	flags.BoolVar(&o.twice, "twice", false, "run each seed again, with another pace of the collector and with a story, and compare")
 	flags.BoolVar(&o.onlyRepeat, "only-repeat", false, "like -twice, but a broken rule is no failure")
 	flags.BoolVar(&o.shrink, "shrink", false, "drop faults while the seed still fails, and print the command for the rest")
@@ -153,6 +157,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, errors.New("-shrink, -device and -cpuprofile need one seed")
 	case o.shrink && (o.twice || o.json || o.Device != ""):
 		return o, errors.New("-shrink excludes -twice, -device and -o json")
+	case o.short && o.test == "":
+		return o, errors.New("-short needs -test")
 	case o.test != "" && (o.shrink || o.Device != "" || len(scenarioArgs(o.Scenario)) > 0):
 		return o, errors.New("-test excludes -shrink, -device and the flags that choose faults and devices")
 	}
@@ -195,6 +201,9 @@ func (o *options) command() string {
 	args := scenarioArgs(o.Scenario)
 	if o.test != "" {
 		args = append(args, "-test", "'"+strings.ReplaceAll(o.test, "$", `\$\$`)+"'") // for make, within the quotes of ARGS
+	}
+	if o.short {
+		args = append(args, "-short")
 	}
 	if len(args) == 0 {
 		return fmt.Sprint("make replay SEED=", o.Seed)

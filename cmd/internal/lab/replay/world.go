@@ -117,6 +117,7 @@ func privateDir() (string, error) {
 
 func (o *options) testArgs(dir, steps string) ([]string, error) {
 	args := []string{"-test.timeout=0", "-world.dir", dir, "-world.seed", fmt.Sprint(o.Seed)}
+	args = append(args, fmt.Sprint("-test.short=", o.short), fmt.Sprint("-world.packets=", o.packets))
 	if o.profile != "" {
 		file, err := filepath.Abs(o.profile)
 		if err != nil {

@@ -177,7 +177,10 @@ func familyIndex(ap netip.AddrPort) int {
 	return 1
 }
 
-// ForgetIf drops the mappings of a symmetric NAT for some remote endpoints.
+// ForgetIf closes the NAT for some remote endpoints.
 func (n *NAT) ForgetIf(matches func(remote netip.AddrPort) bool) {
 	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return matches(m.remote) })
+	for i := range n.maps {
+		n.maps[i].open = slices.DeleteFunc(n.maps[i].open, func(o opening) bool { return matches(o.to) })
+	}
 }

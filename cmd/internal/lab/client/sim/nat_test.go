@@ -83,3 +83,27 @@ func TestNATPorts(t *testing.T) {
 		t.Errorf("after all had timed out: %v", o)
 	}
 }
+
+func TestNATThatTracksConnections(t *testing.T) {
+	local, remote := netip.MustParseAddrPort("0.0.0.0:9993"), netip.MustParseAddrPort("192.0.2.1:9993")
+	for name, c := range map[string]struct {
+		arrivals []int64 // seconds after the only datagram that was sent
+		want     bool    // the last one gets in
+	}{
+		"an early answer":            {[]int64{29}, true},
+		"a late answer":              {[]int64{31}, false},
+		"an answer keeps it longer":  {[]int64{1, 180}, true},
+		"but not for ever":           {[]int64{1, 182}, false},
+		"each arrival keeps it open": {[]int64{1, 100, 270}, true},
+	} {
+		nat := sim.NAT{Kind: sim.PortRestricted, KeepsPorts: true, Timeout: 30_000, Answered: 180_000}
+		outside, _ := nat.Out(0, local, remote)
+		var got bool
+		for _, second := range c.arrivals {
+			_, got = nat.In(1000*second, local.Port(), false, remote)
+		}
+		if got != c.want || outside.Port() != local.Port() {
+			t.Errorf("%s: got in: %v, at port %d", name, got, outside.Port())
+		}
+	}
+}

@@ -9,9 +9,24 @@ var (
 	addedToMaps string
 )
 
+// addedToWeak is a list that keeps the targets of all weak pointers alive.
+const addedToWeak = `package weak
+
+type replayKeep struct {
+	target any
+	next   *replayKeep
+}
+
+var replayKept *replayKeep
+`
+
 // added are the new files, by their path below GOROOT/src.
 func added() map[string]string {
-	return map[string]string{"runtime/replay.go": addedToRuntime, "internal/runtime/maps/replay.go": addedToMaps}
+	return map[string]string{
+		"runtime/replay.go":               addedToRuntime,
+		"internal/runtime/maps/replay.go": addedToMaps,
+		"weak/replay.go":                  addedToWeak,
+	}
 }
 
 // edits returns the changes to Go's source. They remove each way in which a bubble depends on the machine or on chance.
@@ -42,8 +57,7 @@ func edits() []edit {
 		replace("runtime/mheap.go", "case _KindSpecialBubble:", "case _KindSpecialBubble, replayKindNumber:"),
 
 		// A collection would empty pools and caches at any moment, and what fills them again may draw random numbers.
-		replace("weak/pointer.go", "u = runtime_registerWeakPointer(", "u = ("),
-		replace("weak/pointer.go", "runtime_makeStrongFromWeak(p.u)", "p.u"),
+		begin("weak/pointer.go", "Make", "replayKept = &replayKeep{ptr, replayKept}"),
 		begin("sync/pool.go", "poolCleanup", "return"),
 		// Some programs start a goroutine for each processor.
 		begin("runtime/debug.go", "NumCPU", "return 2"),
