@@ -50,7 +50,8 @@ func edits() []edit {
 		begin("runtime/rand.go", "rand", "return replayOwnCounters().next()"),
 		replace("runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = bootstrapRand()"), // threads start at any moment
 		replace("runtime/select.go", "cheaprandn(", "randn("),
-		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(replay.inside.next())"),
+		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = replayRankOf(t)"),
+		replace("runtime/time.go", "t.isChan = true", "t.isChan, t.rand = true, rand32()"),
 
 		// The hashes of maps.
 		replace("runtime/alg.go", "bootstrapRand()", "rand()"),

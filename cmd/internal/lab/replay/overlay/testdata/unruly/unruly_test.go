@@ -53,6 +53,7 @@ func TestUnruly(t *testing.T) {
 					note(worker, round, pooled, orderOfMaps(), choice(), pull(), cached(&cache))
 					pool.Put(pooled)
 				}
+				awaitTimers(func(first bool) { note(worker, first) })
 				<-child.Done()
 				note(worker)
 			})
@@ -90,6 +91,20 @@ func choice() bool {
 		return true
 	case <-ready:
 		return false
+	}
+}
+
+// awaitTimers waits for two timers that are due together. A select starts its timers in the order of their addresses.
+func awaitTimers(note func(first bool)) {
+	for range 20 {
+		first := time.NewTimer(time.Second)
+		garbage[rand.IntN(len(garbage))] = make([]*int, 1<<14)
+		select {
+		case <-first.C:
+			note(true)
+		case <-time.After(time.Second):
+			note(false)
+		}
 	}
 }
 
