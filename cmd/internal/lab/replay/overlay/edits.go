@@ -52,6 +52,7 @@ func edits() []edit {
 		replace("runtime/select.go", "cheaprandn(", "randn("),
 		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = replayRankOf(t)"),
 		replace("runtime/time.go", "t.isChan = true", "t.isChan, t.rand = true, rand32()"),
+		replace("runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return replaySortKey(c)"),
 
 		// The hashes of maps.
 		replace("runtime/alg.go", "bootstrapRand()", "rand()"),

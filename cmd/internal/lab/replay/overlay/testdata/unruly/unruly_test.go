@@ -58,7 +58,7 @@ func TestUnruly(t *testing.T) {
 				note(worker)
 			})
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Hour)
 		cancel()
 		workers.Wait()
 		fmt.Printf("%x\n", order.Sum(nil))
@@ -94,16 +94,20 @@ func choice() bool {
 	}
 }
 
-// awaitTimers waits for two timers that are due together. A select starts its timers in the order of their addresses.
+// awaitTimers waits for timers that are often due together. A select starts its timers in the order of their addresses.
 func awaitTimers(note func(first bool)) {
 	for range 20 {
-		first := time.NewTimer(time.Second)
+		first := time.NewTicker(time.Second)
 		garbage[rand.IntN(len(garbage))] = make([]*int, 1<<14)
-		select {
-		case <-first.C:
-			note(true)
-		case <-time.After(time.Second):
-			note(false)
+		second, late := time.NewTicker(time.Duration(1+rand.IntN(3))*time.Second), time.NewTimer(time.Duration(rand.IntN(9000))*time.Millisecond)
+		for range 5 {
+			select {
+			case <-first.C:
+				note(true)
+			case <-second.C:
+				note(false)
+			case <-late.C:
+			}
 		}
 	}
 }
