@@ -1,100 +1,19 @@
 // Rootswarm simulates many ZeroTier clients in one process. It serves as a load generator, in tests, and in the demo.
 //
-// Every client is a [client.Client], a model of a real client of a given release. Rootswarm gives them sockets, a clock and traffic. It
-// reports rates, loss, latency, and the longest time without an answer.
-//
-// # Goroutines
-//
-// The clients are split into shards. Each [shard] has one goroutine, a few sockets, and one mutex for the state of its clients.
-//
-// # Exit code
-//
-// 0: all limits were kept; 1: a limit was exceeded; 2: it could not run.
+// Its exit code is 0 if all limits were kept, 1 if a limit was exceeded, and 2 if it could not run.
 package main
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"flag"
-	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/rootd/rootd/cmd/internal/lab/swarm"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	os.Exit(command(ctx, os.Args[1:], os.Stdout, os.Stderr))
-}
-
-const (
-	exitLimit = 1
-	exitError = 2
-)
-
-// command is main with replaceable arguments and output, for tests.
-func command(ctx context.Context, args []string, stdout, stderr io.Writer) int {
-	if len(args) > 0 && args[0] == "flood" {
-		return floodCommand(ctx, args[1:], stdout, stderr)
-	}
-	cfg, err := parseFlags(args, stderr)
-	if errors.Is(err, flag.ErrHelp) {
-		return 0
-	}
-	if err != nil {
-		fmt.Fprintf(stderr, "rootswarm: %v\nhint: rootswarm -h lists the flags\n", err)
-		return exitError
-	}
-	var bad []string
-	if cfg.listOnly {
-		err = cfg.list(stdout, stderr)
-	} else {
-		bad, err = swarmRun(ctx, cfg, stdout, stderr)
-	}
-	if err != nil {
-		fmt.Fprintln(stderr, "rootswarm:", err)
-		return exitError
-	}
-	for _, b := range bad {
-		fmt.Fprintln(stderr, "rootswarm: limit exceeded:", b)
-	}
-	if len(bad) > 0 {
-		return exitLimit
-	}
-	return 0
-}
-
-// swarmRun prints the report and returns the limits that were exceeded.
-func swarmRun(ctx context.Context, cfg *config, stdout, stderr io.Writer) ([]string, error) {
-	ids, err := cfg.loadOrMake(stderr)
-	if err != nil {
-		return nil, err
-	}
-	s, err := newSwarm(cfg, ids)
-	if err != nil {
-		return nil, err
-	}
-	out := stdout
-	if cfg.json {
-		out = stderr
-	}
-	if cfg.quiet {
-		out = io.Discard
-	}
-	t := &table{w: out}
-	r, err := s.run(ctx, t.line)
-	if err != nil {
-		return nil, err
-	}
-	if cfg.json {
-		e := json.NewEncoder(stdout)
-		e.SetIndent("", "  ")
-		err = e.Encode(r)
-	} else {
-		r.print(stdout)
-	}
-	return r.verdict(cfg), err
+	os.Exit(swarm.Command(ctx, os.Args[1:], os.Stdout, os.Stderr))
 }

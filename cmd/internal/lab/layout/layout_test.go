@@ -170,7 +170,7 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 	}
 	// These do not use a data directory.
 	elsewhere := regexp.MustCompile(`_test\.go$|_windows\.go$|` +
-		`^(transport/safefs|scripts|fsm/doctor|cmd/rootswarm|cmd/internal/(lab|host|adopt))/`)
+		`^(transport/safefs|scripts|fsm/doctor|cmd/internal/(lab|host|adopt))/`)
 	allowed := map[string]string{
 		"fsm/datadir/file.go WalkDir":                           "not as root",
 		"geo/mmdb/file.go Stat":                                 "rootd passes safefs.Files",

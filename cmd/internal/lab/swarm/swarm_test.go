@@ -1,4 +1,4 @@
-package main
+package swarm
 
 import (
 	"bytes"
@@ -174,7 +174,7 @@ func TestSwarmOnLoopback(t *testing.T) {
 			if tc.name == "script and bulk" {
 				args = append(args, "-at", "100ms storm 0.6", "-at", "300ms roam 0.5", "-at", "200ms sleep 0.1 200ms")
 			}
-			code := command(t.Context(), args, &stdout, &stderr)
+			code := Command(t.Context(), args, &stdout, &stderr)
 			if code != tc.code || !strings.Contains(stderr.String(), tc.stderr) {
 				t.Fatalf("exit code %d, want %d; stderr:\n%s\nstdout:\n%s", code, tc.code, &stderr, &stdout)
 			}
@@ -202,7 +202,7 @@ func TestLossIsReported(t *testing.T) {
 		}
 	})
 	var stdout, stderr bytes.Buffer
-	code := command(t.Context(), []string{
+	code := Command(t.Context(), []string{
 		"-planet", planet, "-synthetic", "-loopback", "-clients", "20", "-ports", "4", "-relay", "-frame-every", "20ms",
 		"-ramp", "50ms", "-warmup", "600ms", "-duration", "600ms", "-max-loss", "0.1", "-quiet",
 	}, &stdout, &stderr)
@@ -215,7 +215,7 @@ func TestInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var stdout, stderr bytes.Buffer
-	code := command(ctx, []string{"-planet", startRoot(t, nil), "-synthetic", "-loopback", "-clients", "4", "-ports", "4"}, &stdout, &stderr)
+	code := Command(ctx, []string{"-planet", startRoot(t, nil), "-synthetic", "-loopback", "-clients", "4", "-ports", "4"}, &stdout, &stderr)
 	if code != 0 || !strings.Contains(stdout.String(), "clients") {
 		t.Errorf("exit code %d; stdout:\n%s\nstderr:\n%s", code, &stdout, &stderr)
 	}
@@ -223,7 +223,7 @@ func TestInterrupted(t *testing.T) {
 
 func TestList(t *testing.T) {
 	var stdout, stderr bytes.Buffer
-	if code := command(t.Context(), []string{"-synthetic", "-clients", "3", "-list"}, &stdout, &stderr); code != 0 {
+	if code := Command(t.Context(), []string{"-synthetic", "-clients", "3", "-list"}, &stdout, &stderr); code != 0 {
 		t.Fatalf("exit code %d, stderr:\n%s", code, &stderr)
 	}
 	lines := strings.Fields(stdout.String())
@@ -260,7 +260,7 @@ func TestBadFlags(t *testing.T) {
 		{"-planet " + planet + " -identities /nowhere", "read identities"},
 	} {
 		var stdout, stderr bytes.Buffer
-		if code := command(t.Context(), strings.Fields(tc.args), &stdout, &stderr); code != exitError || !strings.Contains(stderr.String(), tc.want) {
+		if code := Command(t.Context(), strings.Fields(tc.args), &stdout, &stderr); code != exitError || !strings.Contains(stderr.String(), tc.want) {
 			t.Errorf("rootswarm %s: exit code %d, stderr %q; want %d and %q", tc.args, code, &stderr, exitError, tc.want)
 		}
 	}

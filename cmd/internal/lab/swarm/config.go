@@ -1,4 +1,4 @@
-package main
+package swarm
 
 import (
 	"errors"
@@ -123,7 +123,7 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.BoolVar(&c.json, "json", false, "print the report as JSON on stdout; the table goes to stderr")
 	fs.BoolVar(&c.quiet, "quiet", false, "do not print the table")
 	fs.IntVar(&c.pid, "pid", 0, "also report the CPU time of this `process`, usually the root")
-	fs.StringVar(&c.trace, "trace", "", "write the events between clients and roots to this `file`: answers, redirects, endpoints in use; cmd/rootswarm/trace.go has the format")
+	fs.StringVar(&c.trace, "trace", "", "write the events between clients and roots to this `file`: answers, redirects, endpoints in use; cmd/internal/lab/swarm/trace.go has the format")
 	fs.StringVar(&c.profile, "cpuprofile", "", "write a CPU profile of the measured part to this `file`")
 	if err := fs.Parse(args); err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package main
+package swarm
 
 // timer is the time, in ms since 1970, at which a member has something to do.
 type timer struct {

@@ -1,4 +1,4 @@
-package main
+package swarm
 
 import (
 	"bytes"
@@ -73,11 +73,11 @@ func TestFlood(t *testing.T) {
 func TestFloodFlags(t *testing.T) {
 	for _, tc := range []struct{ args, want string }{
 		{"flood", "-planet is required"},
-		{"flood -planet main.go", "not a planet file"},
+		{"flood -planet flood.go", "not a planet file"},
 		{"flood -rate x", "invalid value"},
 	} {
 		var out bytes.Buffer
-		if code := command(t.Context(), strings.Fields(tc.args), &out, &out); code != exitError || !strings.Contains(out.String(), tc.want) {
+		if code := Command(t.Context(), strings.Fields(tc.args), &out, &out); code != exitError || !strings.Contains(out.String(), tc.want) {
 			t.Errorf("%s: exit %d, %s", tc.args, code, out.String())
 		}
 	}
