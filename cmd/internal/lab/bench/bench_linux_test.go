@@ -38,7 +38,10 @@ func TestBadFlags(t *testing.T) {
 		{"-other {port} -than x", "omit -than or -other"},
 		{"-members 9", "1 to 5"},
 		{"-mix 1s", "5s at least"},
-		{"-mix 5s -members 3", "omit -wire, -members"},
+		{"-mix 5s -identities x", "omit -wire and -identities"},
+		{"-mix 5s -members 3 -restart", "omit -restart"},
+		{"-mix 5s -members 2 -kill leader", "-members 3 or more"},
+		{"-mix 5s -members 3 -kill all", "give largest or leader"},
 		{"-restart", "give -mix"},
 	} {
 		var out bytes.Buffer

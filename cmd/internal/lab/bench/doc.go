@@ -11,7 +11,8 @@
 // A scenario is a kind of load. A round runs each scenario against each server; the result is the median over all rounds.
 //
 // With -mix, it plays devices in real time instead (devices_linux.go), against one server after the other. It prints how many such devices
-// one core carries, and their bytes and memory (mix_linux.go).
+// one core carries, and their bytes and memory (mix_linux.go). With -members too, it compares a cluster with one member, and can
+// kill a member (cluster_linux.go).
 //
 // scripts/bench builds everything and runs it. Linux only.
 package main

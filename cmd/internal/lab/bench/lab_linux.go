@@ -44,6 +44,7 @@ type lab struct {
 	c       *config
 	dir     string
 	root    *procs.Member
+	members []*procs.Member       // of its cluster, root first
 	than    *procs.Member         // the rootd to compare with: another build, or one without XDP; nil: none
 	servers []server              // the reflector, rootd, the others
 	running []interface{ Kill() } // everything that was started
@@ -146,7 +147,8 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if l.empty, err = resident(l.servers[rootd].proc.PID()); err != nil {
 		return nil, err
 	}
-	if err := l.grow(ctx, stderr); err != nil {
+	// Here they serve no clients, but their presence makes the first member look up the receiver of every packet.
+	if err := l.grow(ctx, c.bin, nil, stderr); err != nil {
 		return nil, err
 	}
 	if err := l.addClients(ctx, &known, stderr); err != nil {
@@ -208,13 +210,14 @@ func (l *lab) close() {
 	_ = os.RemoveAll(l.dir)
 }
 
-// pin binds all threads of this process to a core, unless it is -1.
+// pin binds all threads of this process to a core, or to all cores if it is -1.
 func pin(core int) error {
-	if core < 0 {
-		return nil
-	}
 	var set unix.CPUSet
-	set.Set(core)
+	if core < 0 {
+		set.Fill() // it may be bound to the core of an earlier load
+	} else {
+		set.Set(core)
+	}
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return err
@@ -356,23 +359,25 @@ func (l *lab) rootIdentity() (vl1.Identity, error) {
 	return vl1.ParseIdentity(strings.TrimSpace(string(b)))
 }
 
-// grow adds members to rootd's cluster, as an operator does. They serve no clients, but their presence makes the first member look
-// up the receiver of every packet. They run on the core of the load, not on that of the first member.
-func (l *lab) grow(ctx context.Context, stderr io.Writer) error {
+// grow adds members to rootd's cluster, as an operator does. They run on the core that this process has now. Each has its own IP
+// address, because clients tell members apart by it.
+func (l *lab) grow(ctx context.Context, bin string, args []string, stderr io.Writer) error {
+	l.members = []*procs.Member{l.root}
 	a := admin.NewClient(l.root.Socket())
 	defer a.Close()
 	for n := 2; n <= l.c.members; n++ {
 		name := fmt.Sprint("m", n)
 		fmt.Fprintf(stderr, "%s joins rootd's cluster\n", name)
-		m, err := procs.NewMemberAt(filepath.Join(l.c.bin, "rootd"), filepath.Join(l.dir, name), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+		m, err := procs.NewMemberAt(filepath.Join(bin, "rootd"), filepath.Join(l.dir, name), netip.AddrFrom4([4]byte{127, 0, 0, byte(n)}))
 		if err != nil {
 			return err
 		}
+		m.Args, l.members = args, append(l.members, m)
 		token, err := a.CreateToken(ctx, admin.TokenRequest{Note: name})
 		if err != nil {
 			return err
 		}
-		if err := m.Join(ctx, filepath.Join(l.c.bin, "rootctl"), name, token.Text); err != nil {
+		if err := m.Join(ctx, filepath.Join(bin, "rootctl"), name, token.Text); err != nil {
 			return err
 		}
 		if err := l.start(ctx, m); err != nil {

@@ -49,6 +49,9 @@ type config struct {
 	mix          time.Duration // for which each server is measured under the real mix; 0: the scenarios run instead
 	otherClients int           // of the other root, under the mix
 	restart      bool          // rootd is restarted in the middle of the mix
+	nats         string        // in front of the devices of a cluster
+	kill         string        // which member is killed after the mix, or ""
+	watch        time.Duration // for how long its devices are watched at most
 }
 
 func command(ctx context.Context, args []string, stdout, stderr io.Writer) error {
@@ -66,7 +69,8 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.DurationVar(&c.length, "length", time.Second, "duration of one run")
 	flags.IntVar(&c.clients, "clients", 20_000, "number of clients that send to the servers")
 	flags.IntVar(&c.peers, "peers", 100_000, "peers that rootd knows, the clients included")
-	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\nNeeds rootctl beside rootd")
+	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\n"+
+		"With -mix, all members serve devices, share -server-core, and are compared with a single one. Needs rootctl beside rootd")
 	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
 	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root; without -mix also -identities", func(path string) error {
@@ -83,6 +87,9 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		"-only selects among: "+strings.Join(mixNames(), ", "))
 	flags.IntVar(&c.otherClients, "other-clients", 50_000, "with -mix: the most clients for a root that is not rootd")
 	flags.BoolVar(&c.restart, "restart", false, "with -mix: restart rootd after half of the time")
+	flags.StringVar(&c.nats, "nat", "port-restricted", "with -mix and -members: the NATs in front of the devices, as for rootswarm")
+	flags.StringVar(&c.kill, "kill", "", "with -mix and -members: kill the `largest` member or the leader at the end, and time the failover")
+	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill: the longest wait for the member's devices")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -98,10 +105,16 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return fmt.Errorf("need 100 clients at least, and fewer than %d", maxClients)
 	case c.mix == 0 && c.peers < c.clients:
 		return fmt.Errorf("-clients %d, -peers %d: need no fewer peers than clients", c.clients, c.peers)
-	case c.mix != 0 && (c.mix < tickEvery || c.wire || c.members > 1 || c.file != ""):
-		return fmt.Errorf("-mix: give %v at least, and omit -wire, -members and -identities", tickEvery)
+	case c.mix != 0 && (c.mix < tickEvery || c.wire || c.file != ""):
+		return fmt.Errorf("-mix: give %v at least, and omit -wire and -identities", tickEvery)
 	case c.restart && (c.mix == 0 || c.other != ""):
 		return errors.New("-restart: give -mix, and no other root")
+	case c.mix != 0 && c.members > 1 && (c.restart || c.other != ""):
+		return errors.New("-mix with -members: omit -restart and the other root")
+	case c.kill != "" && (c.mix == 0 || c.members < 3):
+		return errors.New("-kill: give -mix, and -members 3 or more, so that a quorum remains")
+	case c.kill != "" && c.kill != killLargest && c.kill != killLeader:
+		return fmt.Errorf("-kill %s: give %s or %s", c.kill, killLargest, killLeader)
 	case c.members < 1 || c.members > 5:
 		return fmt.Errorf("-members %d: 1 to 5", c.members)
 	case c.cores[0] == c.cores[1], c.wire && min(c.cores[0], c.cores[1]) < 0:

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/swarm"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -51,6 +53,7 @@ const (
 // subject is a server to measure.
 type subject struct {
 	name, bin string
+	members   int  // with -members: of its cluster
 	isOther   bool // it is the other root. The rootd in bin only makes its identity and planet
 }
 
@@ -71,7 +74,10 @@ type mixResult struct {
 	Unserved int     `json:"unserved"` // devices that would take their path for dead at the end
 	Lag      float64 `json:"lag_s"`
 
+	Overload string `json:"overload,omitempty"` // a warning that the load has not kept up
+
 	Restart *restartResult `json:"restart,omitempty"`
+	Cluster *clusterResult `json:"cluster,omitempty"`
 }
 
 // rates is the traffic of one device in one direction.
@@ -96,6 +102,9 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 	if c.other != "" {
 		subjects = append(subjects, subject{name: "the other root", bin: c.bin, isOther: true})
 	}
+	if c.members > 1 {
+		subjects = aloneAndTogether(subjects, c.members)
+	}
 	var results []*mixResult
 	for _, m := range mixes {
 		if !c.only.MatchString(m.name) {
@@ -106,6 +115,9 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", m.name, s.name, err)
 			}
+			if r.Cluster != nil {
+				r.compare(results[len(results)-1])
+			}
 			results = append(results, r)
 		}
 	}
@@ -114,7 +126,17 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 		e.SetIndent("", "  ")
 		return e.Encode(results)
 	}
-	return printMix(stdout, results)
+	return errors.Join(printMix(stdout, results), printClusters(stdout, results))
+}
+
+// aloneAndTogether gives each subject two turns: as a single member, and then as a cluster.
+func aloneAndTogether(subjects []subject, members int) (all []subject) {
+	for _, s := range subjects {
+		all = append(all,
+			subject{name: s.name + " alone", bin: s.bin, members: 1},
+			subject{name: fmt.Sprintf("%s, %d members", s.name, members), bin: s.bin, members: members})
+	}
+	return all
 }
 
 // mixRun is the turn of one server.
@@ -126,7 +148,9 @@ type mixRun struct {
 }
 
 func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Writer) (*mixResult, error) {
-	l, err := emptyLab(c)
+	own := *c
+	own.members = max(s.members, 1)
+	l, err := emptyLab(&own)
 	if err != nil {
 		return nil, err
 	}
@@ -136,11 +160,22 @@ func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Wri
 		r.result.Devices = min(c.clients, c.otherClients)
 	}
 	r.report("starting with %d devices", r.result.Devices)
-	if err := r.setUp(ctx, m, s); err != nil {
+	id, err := client.Synthetic(rand.NewPCG(1, 2))
+	if err != nil {
+		return nil, err
+	}
+	p, err := r.setUp(ctx, m, s, id.Key)
+	if err != nil {
+		return nil, err
+	}
+	r.report("the server knows them")
+	if s.members > 0 {
+		return r.result, r.playCrowd(ctx, m, p, id)
+	}
+	if err := r.makeFleet(p, s, id); err != nil {
 		return nil, err
 	}
 	defer r.fleet.close()
-	r.report("the server knows them")
 	if err := r.attach(ctx); err != nil {
 		return nil, err
 	}
@@ -169,37 +204,40 @@ func (r *mixRun) report(format string, args ...any) {
 // server returns the server that is measured.
 func (r *mixRun) server() *server { return &r.servers[len(r.servers)-1] }
 
-// setUp starts the server, makes the devices known to it, and creates the fleet.
-func (r *mixRun) setUp(ctx context.Context, m mix, s subject) (err error) {
+// setUp starts the server, and makes devices with a key known to it.
+func (r *mixRun) setUp(ctx context.Context, m mix, s subject, key vl1.PublicKey) (p *population, err error) {
 	if err := pin(r.c.cores[0]); err != nil { // child processes inherit it
-		return err
+		return nil, err
 	}
 	args := append([]string{"-peers-max-sessions", strconv.Itoa(2 * r.result.Devices)}, r.c.args...)
 	r.root, err = r.startRootd(ctx, s.bin, filepath.Join(r.dir, "root"), s.name, args)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	planet, err := r.planet()
+	if err := r.grow(ctx, s.bin, r.root.Args, r.progress); err != nil {
+		return nil, err
+	}
+	root, err := r.rootIdentity()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	root := planet.Roots[0].Identity
-	id, err := client.Synthetic(rand.NewPCG(1, 2))
-	if err != nil {
-		return err
-	}
-	key, err := id.Agree(&root.Key)
-	if err != nil {
-		return err
-	}
-	p := &population{root: root.Address, identities: syntheticDevices(id.Key, r.result.Devices)}
+	p = &population{root: root.Address, identities: syntheticDevices(key, r.result.Devices)}
 	switch {
 	case m.network && s.isOther:
 		p.networks = max(1, len(p.identities)/otherNetworkSize)
 	case m.network:
 		p.networks = max(1, len(p.identities)/networkSize)
 	}
-	if err := r.populate(ctx, p, s); err != nil {
+	return p, r.populate(ctx, p, s)
+}
+
+func (r *mixRun) makeFleet(p *population, s subject, id *vl1.SecretIdentity) error {
+	planet, err := r.planet()
+	if err != nil {
+		return err
+	}
+	key, err := id.Agree(&planet.Roots[0].Identity.Key)
+	if err != nil {
 		return err
 	}
 	r.fleet, err = newFleet(p, key, planet, r.server().at)
@@ -223,7 +261,7 @@ func (l *lab) planet() (*vl1.World, error) {
 
 // populate gives the server its devices, and moves this process to the core of the load. The other root reads them at its start, so
 // its memory without them is not known.
-func (r *mixRun) populate(ctx context.Context, p *population, s subject) (err error) {
+func (r *mixRun) populate(ctx context.Context, p *population, s subject) error {
 	if s.isOther {
 		r.root.Kill()
 		if err := r.startOther(p); err != nil {
@@ -231,9 +269,12 @@ func (r *mixRun) populate(ctx context.Context, p *population, s subject) (err er
 		}
 		return pin(r.c.cores[1])
 	}
-	r.empty, err = resident(r.server().proc.PID())
-	if err != nil {
-		return err
+	for _, m := range r.members {
+		memory, err := resident(m.Process().PID())
+		if err != nil {
+			return err
+		}
+		r.empty += memory
 	}
 	if err := pin(r.c.cores[1]); err != nil {
 		return err
@@ -283,17 +324,24 @@ func (r *mixRun) measure(ctx context.Context, d time.Duration) error {
 	if err != nil {
 		return err
 	}
-	result.Memory, err = resident(pid)
+	memory, err := resident(pid)
 	if err != nil {
 		return err
 	}
-	result.Cores = float64(after-before) / float64(d)
-	result.DevicesPerCore = float64(result.Devices) / result.Cores
-	result.In, result.Out = f.sent.rates(result.Devices, d), f.received.rates(result.Devices, d)
-	result.MemoryOfDevice = (result.Memory - r.empty) / int64(result.Devices)
+	r.fill(d, after-before, memory, f.sent, f.received)
 	result.Unserved, result.Lag = f.unansweredSince(f.now-pathAlive), f.lag.Seconds()
-	r.report("%.3f cores, %.0f MB", result.Cores, float64(result.Memory)/1e6)
+	result.Overload = swarm.Overload(f.lag, 0)
 	return nil
+}
+
+// fill computes the costs of a device from what the server has used in a time.
+func (r *mixRun) fill(d, cpu time.Duration, memory int64, in, out traffic) {
+	result := r.result
+	result.Cores = float64(cpu) / float64(d)
+	result.DevicesPerCore = float64(result.Devices) / result.Cores
+	result.In, result.Out = in.rates(result.Devices, d), out.rates(result.Devices, d)
+	result.Memory, result.MemoryOfDevice = memory, (memory-r.empty)/int64(result.Devices)
+	r.report("%.3f cores, %.0f MB", result.Cores, float64(memory)/1e6)
 }
 
 func (t traffic) rates(devices int, d time.Duration) rates {
@@ -372,6 +420,9 @@ func printMix(stdout io.Writer, results []*mixResult) error {
 	}
 	fmt.Fprintln(w, "\nPackets, MB and memory are those of one device. A row counts if no device is unserved, and the load lags less than 0.5 s.")
 	for _, r := range results {
+		if r.Overload != "" {
+			fmt.Fprintf(w, "%s, %s: WARNING: %s\n", r.Mix, r.Server, r.Overload)
+		}
 		if t := r.Restart; t != nil {
 			all := fmt.Sprintf("all after %.0f s", t.All)
 			if t.All == 0 {

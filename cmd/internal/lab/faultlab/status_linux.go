@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
@@ -79,10 +79,9 @@ func (m *member) metrics(ctx context.Context, names ...string) ([]int, error) {
 	}
 	values := make([]int, len(names))
 	for i, name := range names {
-		_, rest, _ := strings.Cut(string(page), "\n"+name+" ")
-		var value float64
-		if _, err := fmt.Sscan(rest, &value); err != nil {
-			return nil, fmt.Errorf("read the metric %s: %w", name, err)
+		value, err := procs.Metrics(page).Value(name)
+		if err != nil {
+			return nil, err
 		}
 		values[i] = int(value)
 	}

@@ -73,7 +73,7 @@ func newBenchSwarm(b testing.TB, clients int, fresh uint32) *benchSwarm {
 	s := newShard(nil, time.Now())
 	s.ports, s.sockOf = []uint16{20_000}, map[uint16]uint8{20_000: 0}
 	s.outs = []outbox{{sender: w, msgs: newBatch()}}
-	s.traffic = &traffic{network: 1, start: time.Now(), fresh: fresh}
+	s.traffic = &traffic{start: time.Now(), fresh: fresh}
 	s.sources = []*source{{prefix: netip.MustParsePrefix("127.64.0.0/10")}}
 	s.frame = make([]byte, 200)
 	w.s = s
@@ -90,7 +90,7 @@ func newBenchSwarm(b testing.TB, clients int, fresh uint32) *benchSwarm {
 			b.Fatal(err)
 		}
 		s.conns = make([]udp.Conn, 1)
-		s.add(&member{c: c, flow: flow{to: ids[partner(i, clients)].Address, size: 200, begun: true}}, 0)
+		s.add(&member{c: c, network: 1, flow: flow{to: ids[partner(i, clients)].Address, size: 200, begun: true}}, 0)
 	}
 	s.now()
 	for i := range clients {

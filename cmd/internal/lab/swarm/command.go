@@ -1,7 +1,8 @@
-// Package swarm simulates many ZeroTier clients in one process, on real sockets. [Command] is the program rootswarm.
+// Package swarm simulates many ZeroTier clients in one process, on real sockets. [Command] is the program rootswarm, and
+// [Start] is for other programs.
 //
 // Every client is a [client.Client], a model of a real client of a given release. The swarm gives them sockets, a clock and traffic. It
-// reports rates, loss, latency, and the longest time without an answer.
+// reports rates, loss, latency, the longest time without an answer, and how soon clients are served again after an outage.
 //
 // # Goroutines
 //
@@ -71,10 +72,13 @@ func swarmRun(ctx context.Context, cfg *config, stdout, stderr io.Writer) ([]str
 	if cfg.quiet {
 		out = io.Discard
 	}
-	t := &table{w: out}
+	t := &table{w: out, warnings: stderr}
 	r, err := s.run(ctx, t.line)
 	if err != nil {
 		return nil, err
+	}
+	if r.Overload != "" {
+		fmt.Fprintln(stderr, "rootswarm: warning:", r.Overload)
 	}
 	if cfg.json {
 		e := json.NewEncoder(stdout)

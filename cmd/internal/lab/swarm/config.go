@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const usage = `rootswarm: many simulated ZeroTier clients in one process
@@ -31,8 +32,18 @@ example: 2,000 clients, half of them old, 100 ms between frames, all relayed, ag
 	rootswarm -planet planet -loopback -clients 2000 -mix 1.14=1,1.4=1 -frame-every 100ms -relay \
 	          -duration 60s -max-loss 0.001 -max-p99 20ms
 
+example: 5,000 idle clients behind NATs in a network; how soon are they served again after a member is killed?
+
+	rootswarm -planet planet -loopback -clients 5000 -nat port-restricted -frame-every 0 -join -join-every 1m \
+	          -network ID -warmup 1m -duration 1m -at "0s fail 127.0.0.2:9993 kill -9 PID" -max-lag 500ms
+
 flags:
 `
+
+const (
+	defaultSource     = "127.64.0.0/10"
+	defaultNATTimeout = 30 * time.Second
+)
 
 type config struct {
 	planet     *vl1.World
@@ -61,6 +72,9 @@ type config struct {
 	network    uint64
 	configs    bool
 	join       bool
+	joinEvery  time.Duration
+	networkOf  func(client int) vl2.NetworkID // nil: network
+	renews     bool                           // see renewEvery
 
 	warmup, duration, ramp time.Duration
 	script                 []action
@@ -68,6 +82,7 @@ type config struct {
 	bulkRate               float64
 	maxLoss                float64
 	maxP99, maxOutage      time.Duration
+	maxLag                 time.Duration
 	minOnline              float64
 	json                   bool
 	quiet                  bool
@@ -90,10 +105,10 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.BoolVar(&c.listOnly, "list", false, "only print the public identities of the clients, for rootctl device import")
 	fs.StringVar(&mix, "mix", "1.14", "client families and their weights: `name=n,...`; names: "+familyNames())
 	fs.Uint64Var(&c.seed, "seed", 1, "seed for all random choices of the clients")
-	fs.StringVar(&source, "source", "127.64.0.0/10", "local `prefix,...` for the addresses of the clients, used in turn. Each must be local to this machine. A single address is shared. The root locates clients by these addresses")
+	fs.StringVar(&source, "source", defaultSource, "local `prefix,...` for the addresses of the clients, used in turn. Each must be local to this machine. A single address is shared. The root locates clients by these addresses")
 	fs.IntVar(&c.ports, "ports", 0, "number of local UDP ports, shared by the clients; 0: as many as they need")
 	fs.StringVar(&nats, "nat", "none", "kinds of NATs in front of the clients and their weights: `kind=n,...`; none, full-cone, address-restricted, port-restricted, symmetric")
-	fs.DurationVar(&c.natTimeout, "nat-timeout", 30*time.Second, "silence after which a NAT forgets a mapping")
+	fs.DurationVar(&c.natTimeout, "nat-timeout", defaultNATTimeout, "silence after which a NAT forgets a mapping")
 	fs.DurationVar(&c.poll, "poll", time.Millisecond, "polling interval; latencies are rounded up to it")
 	fs.IntVar(&c.shards, "shards", 1, "number of independent parts that the clients are split into; each needs a core under full load")
 	fs.IntVar(&c.perNode, "client-sockets", 2, "sockets of one client")
@@ -104,14 +119,15 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.IntVar(&c.fresh, "fresh", 8, "encrypt every n-th frame of a client, and repeat it in between to save CPU time. 1: encrypt all")
 	fs.IntVar(&c.bulk, "bulk", 0, "number of clients that send full frames to their partner at -bulk-rate")
 	fs.Float64Var(&c.bulkRate, "bulk-rate", 1000, "frames of 1,350 bytes per second from each bulk client")
-	fs.Func("at", "apply an action to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated. Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE", func(text string) error {
+	fs.Func("at", "apply an action to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated. Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE,\nfail IP:PORT,... COMMAND (runs a shell command that makes these endpoints of the roots fail, and reports how soon their clients are served again)", func(text string) error {
 		a, err := parseAction(text)
 		c.script = append(c.script, a)
 		return err
 	})
 	fs.IntVar(&c.active, "active", 0, "number of clients that send frames; 0: all")
 	fs.StringVar(&network, "network", "8056c2e21c000001", "network `ID` of the frames")
-	fs.BoolVar(&c.join, "join", false, "beside sending frames, ask the controller of -network for its configuration every 10 s")
+	fs.BoolVar(&c.join, "join", false, "join -network: ask its controller for the configuration, and subscribe to five multicast groups each minute")
+	fs.DurationVar(&c.joinEvery, "join-every", 10*time.Second, "with -join: time between two requests for the configuration; real clients wait 1m")
 	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
 	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")
@@ -119,6 +135,7 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.Float64Var(&c.maxLoss, "max-loss", -1, "limit: largest `share` of lost frames; negative: none")
 	fs.DurationVar(&c.maxP99, "max-p99", 0, "limit: largest 99th percentile of a frame's latency; 0: none")
 	fs.DurationVar(&c.maxOutage, "max-outage", 0, "limit: longest time that any client waited for an answer of a root; 0: none")
+	fs.DurationVar(&c.maxLag, "max-lag", 0, "limit: longest delay of the swarm itself, from a lack of CPU; 0: only a warning, from "+MaxLag.String())
 	fs.Float64Var(&c.minOnline, "min-online", 0, "limit: smallest `share` of clients that a root answered")
 	fs.BoolVar(&c.json, "json", false, "print the report as JSON on stdout; the table goes to stderr")
 	fs.BoolVar(&c.quiet, "quiet", false, "do not print the table")
@@ -173,6 +190,7 @@ func (c *config) setNumbers(source, network string) (err error) {
 		check(c.ports >= c.shards*c.perNode && c.ports <= 250*c.shards,
 			"-ports %d: need %d (shards times sockets of a client) to %d", c.ports, c.shards*c.perNode, 250*c.shards),
 		check(c.poll >= 100*time.Microsecond && c.poll <= 20*time.Millisecond, "-poll %v: 100µs to 20ms", c.poll),
+		check(c.joinEvery >= time.Second, "-join-every %v: 1s at least", c.joinEvery),
 		check(c.fresh >= 1, "-fresh %d: need at least 1", c.fresh),
 		check(c.frameSize >= frameMin && c.frameSize <= client.MaxFrame, "-frame-size %d: %d to %d", c.frameSize, frameMin, client.MaxFrame),
 		check(c.frameEvery >= 0 && c.warmup >= 0 && c.ramp >= 0 && c.duration >= 0, "-frame-every, -warmup, -ramp and -duration must not be negative"),
@@ -216,15 +234,22 @@ func (c *config) setPlanet(file, endpoints string) error {
 	if len(w.Roots) != 1 {
 		return fmt.Errorf("-endpoints: the planet has %d roots, not one", len(w.Roots))
 	}
-	w.Roots[0].Endpoints = nil
-	for s := range strings.SplitSeq(endpoints, ",") {
-		ap, err := netip.ParseAddrPort(strings.TrimSpace(s))
-		if err != nil {
-			return fmt.Errorf("-endpoints: %w", err)
-		}
-		w.Roots[0].Endpoints = append(w.Roots[0].Endpoints, ap)
+	if w.Roots[0].Endpoints, err = parseEndpoints(endpoints); err != nil {
+		return fmt.Errorf("-endpoints: %w", err)
 	}
 	return nil
+}
+
+// parseEndpoints parses "ip:port,...".
+func parseEndpoints(text string) (all []netip.AddrPort, err error) {
+	for s := range strings.SplitSeq(text, ",") {
+		ap, err := netip.ParseAddrPort(strings.TrimSpace(s))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, ap)
+	}
+	return all, nil
 }
 
 // parseMix parses "name=weight,...". It repeats each value according to its weight. Clients take the values in turn.

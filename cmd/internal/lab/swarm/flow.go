@@ -8,7 +8,6 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 // A frame of a flow, the payload that one client sends to its partner:
@@ -25,7 +24,9 @@ const (
 	frameMin   = 20
 	bulkSize   = 1350 // fits into one datagram
 
-	joinEvery = 10_000 // ms between the requests of -join; real clients wait a minute
+	rejoinUnanswered = 5000 // ms; a client without a configuration asks in each background tick
+	// A client of a [Crowd] asks for new certificates in one of renewEvery requests, because rootd signs new ones after seven minutes.
+	renewEvery = 7
 )
 
 // flow is the traffic that a client sends to its partner.
@@ -38,14 +39,14 @@ type flow struct {
 	begun  bool  // the last new frame was made after measuring began
 	size   int   // payload of a frame, bytes
 	asked  int64 // when its client asked for a configuration, ns since traffic.start; 0: it has been answered
-	rejoin int64 // when its client asks next with -join, ms
 }
 
-// traffic holds the settings of all flows. It is set before the shards run. Only [swarm.phase] changes it later.
+// traffic holds the settings of all flows. It is set before the shards run. Only [Swarm.phase] changes it later.
 type traffic struct {
-	network uint64
 	configs bool          // requests for configurations take the place of frames
 	join    bool          // clients ask for the configuration beside their frames
+	rejoin  int64         // ms between two such requests
+	renews  bool          // see renewEvery
 	roots   []vl1.Address // in the planet's order
 	size    int           // of the largest frame, bytes
 	fresh   uint32
@@ -86,10 +87,6 @@ func (s *shard) drive(m *member) {
 			s.request(m)
 			continue
 		}
-		if s.traffic.join && s.env.Now >= f.rejoin {
-			f.rejoin = s.env.Now + joinEvery
-			m.c.RequestConfig(&s.env, vl2.NetworkID(s.traffic.network))
-		}
 		if f.seq%s.traffic.fresh == 0 || f.begun != s.traffic.measure || !m.c.Repeat(&s.env, f.to) {
 			f.begun = s.traffic.measure
 			s.make(m)
@@ -103,7 +100,23 @@ func (s *shard) request(m *member) {
 	if m.flow.asked == 0 && s.traffic.measure {
 		m.flow.asked = s.stamp
 	}
-	m.c.RequestConfig(&s.env, vl2.NetworkID(s.traffic.network))
+	m.c.RequestConfig(&s.env, m.network)
+}
+
+// join asks for the configuration of a client's network when that is due.
+func (s *shard) join(m *member) {
+	if !m.online || s.env.Now < m.rejoin || s.traffic.stop {
+		return
+	}
+	m.rejoin = s.env.Now + s.traffic.rejoin
+	if !m.configured {
+		m.rejoin = min(m.rejoin, s.env.Now+rejoinUnanswered)
+	}
+	m.requests++
+	if s.traffic.renews && (m.c.Label()+int(m.requests))%renewEvery == 0 {
+		m.c.ForgetConfig()
+	}
+	m.c.RequestConfig(&s.env, m.network)
 }
 
 // answered takes the controller's answer. The latency is that of the first request since the last answer.
@@ -129,7 +142,7 @@ func (s *shard) make(m *member) {
 	}
 	binary.BigEndian.PutUint64(b[8:], uint64(s.stamp))
 	binary.BigEndian.PutUint32(b[16:], f.seq)
-	if m.c.SendFrame(&s.env, s.traffic.network, f.to, b) != nil {
+	if m.c.SendFrame(&s.env, uint64(m.network), f.to, b) != nil {
 		s.count.unsent++
 	}
 }
@@ -155,7 +168,12 @@ func (s *shard) notice(c *client.Client, n client.Notice) {
 	}
 	m := s.members[c.Label()]
 	switch {
-	case n.Kind == client.Configured, n.Kind == client.Denied:
+	case n.Kind == client.Configured:
+		if !m.configured {
+			m.configured, m.rejoin = true, s.env.Now+s.traffic.rejoin
+		}
+		s.answered(m)
+	case n.Kind == client.Denied:
 		s.answered(m)
 	case n.Kind == client.Learned && !m.online && slices.Contains(s.traffic.roots, n.Peer):
 		m.online = true

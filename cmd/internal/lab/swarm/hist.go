@@ -51,6 +51,16 @@ func (h *hist) merge(o *hist) {
 	}
 }
 
+// since returns the values that were added after an earlier copy was made. It keeps the maximum.
+func (h *hist) since(earlier *hist) *hist {
+	added := *h
+	added.n -= earlier.n
+	for i, n := range earlier.buckets {
+		added.buckets[i] -= n
+	}
+	return &added
+}
+
 // quantile returns the duration below which a share q of the values lies; 0 if there are none.
 func (h *hist) quantile(q float64) time.Duration {
 	if h.n == 0 {

@@ -22,7 +22,8 @@ type counters struct {
 	framesSent, framesReceived, framesDirect uint64
 	online                                   int
 	notices                                  [32]uint64
-	latency                                  hist
+	latency, lag                             hist
+	toRoots, fromRoots                       Traffic
 }
 
 func (c *counters) merge(o *counters) {
@@ -39,13 +40,17 @@ func (c *counters) merge(o *counters) {
 		c.notices[i] += n
 	}
 	c.latency.merge(&o.latency)
+	c.lag.merge(&o.lag)
+	c.toRoots.add(o.toRoots)
+	c.fromRoots.add(o.fromRoots)
 }
 
 // Report is the result of a run, as printed with -json. The JSON names give the units.
 type Report struct {
 	Clients      int     `json:"clients"`
 	Online       int     `json:"online"`
-	Seconds      float64 `json:"seconds"` // the measured part
+	Unserved     int     `json:"unserved"` // clients without a live path to their best root at the end
+	Seconds      float64 `json:"seconds"`  // the measured part
 	Sent         uint64  `json:"datagrams_sent"`
 	Received     uint64  `json:"datagrams_received"`
 	Unsent       uint64  `json:"datagrams_unsent"`   // refused by the local kernel
@@ -65,6 +70,7 @@ type Report struct {
 	Hellos       uint64  `json:"hellos"`
 	Echoes       uint64  `json:"echoes"`
 	Whoises      uint64  `json:"whoises"`
+	Likes        uint64  `json:"multicast_likes"`
 	OKs          uint64  `json:"oks"`
 	Redirects    uint64  `json:"redirects"`
 	Rendezvous   uint64  `json:"rendezvous"`
@@ -75,6 +81,11 @@ type Report struct {
 	BadMAC       uint64  `json:"bad_mac"`
 	SwarmCPU     float64 `json:"swarm_cpu_seconds"`
 	RootCPU      float64 `json:"root_cpu_seconds,omitempty"` // of -pid
+
+	Lag        int64     `json:"lag_ms"`               // longest delay of the swarm itself
+	Overflowed uint64    `json:"datagrams_overflowed"` // dropped by the swarm's full sockets
+	Overload   string    `json:"overload,omitempty"`   // a warning that the swarm has not kept up
+	Recovery   *Recovery `json:"recovery,omitempty"`   // after the last action fail
 
 	Families map[string]int `json:"families"`
 	NATs     map[string]int `json:"nats"`
@@ -89,11 +100,13 @@ func (r *Report) fill(c *counters, clients []client.Stats) {
 	r.Configs, r.Denied = c.notices[client.Configured], c.notices[client.Denied]
 	us := func(q float64) int64 { return c.latency.quantile(q).Microseconds() }
 	r.P50, r.P90, r.P99, r.P999, r.Max = us(0.5), us(0.9), us(0.99), us(0.999), c.latency.max.Microseconds()
+	r.Lag, r.Overload = c.lag.max.Milliseconds(), Overload(c.lag.max, r.Overflowed)
 	var outages hist
 	for _, s := range clients {
 		r.Hellos += s.Hellos
 		r.Echoes += s.Echoes
 		r.Whoises += s.Whoises
+		r.Likes += s.Likes
 		r.OKs += s.OKs
 		r.Redirects += s.Redirects
 		r.Rendezvous += s.Rendezvous
@@ -146,26 +159,27 @@ func startProfile(file string) (stop func(), err error) {
 
 // table prints a line each second, with the rates of that second.
 type table struct {
-	w     io.Writer
-	lines int
-	last  counters
+	w, warnings io.Writer
+	hasWarned   bool
+	lines       int
+	last        counters
 }
 
 func (t *table) line(now time.Duration, c *counters) {
 	if t.lines%20 == 0 {
-		fmt.Fprintf(t.w, "%6s %8s %9s %9s %9s %9s %8s %8s %8s\n",
-			"time", "online", "tx/s", "rx/s", "frames/s", "direct/s", "p50", "p99", "max")
+		fmt.Fprintf(t.w, "%6s %8s %9s %9s %9s %9s %8s %8s %8s %8s\n",
+			"time", "online", "tx/s", "rx/s", "frames/s", "direct/s", "p50", "p99", "max", "lag")
 	}
 	t.lines++
-	second := c.latency
-	second.n -= t.last.latency.n
-	for i, n := range t.last.latency.buckets {
-		second.buckets[i] -= n
-	}
-	fmt.Fprintf(t.w, "%6s %8d %9d %9d %9d %9d %8s %8s %8s\n", now.Round(time.Second), c.online,
+	second, lag := c.latency.since(&t.last.latency), c.lag.since(&t.last.lag).quantile(1)
+	fmt.Fprintf(t.w, "%6s %8d %9d %9d %9d %9d %8s %8s %8s %8s\n", now.Round(time.Second), c.online,
 		c.sent-t.last.sent, c.received-t.last.received, c.framesReceived-t.last.framesReceived,
-		c.framesDirect-t.last.framesDirect, short(second.quantile(0.5)), short(second.quantile(0.99)), short(second.quantile(1)))
+		c.framesDirect-t.last.framesDirect, short(second.quantile(0.5)), short(second.quantile(0.99)), short(second.quantile(1)), short(lag))
 	t.last = *c
+	if lag >= MaxLag && !t.hasWarned {
+		t.hasWarned = true
+		fmt.Fprintf(t.warnings, "rootswarm: warning: the swarm is %s behind its schedule, and the root may reset its clients\n", short(lag))
+	}
 }
 
 func short(d time.Duration) string {
@@ -196,7 +210,11 @@ func (r *Report) print(w io.Writer) {
 		silence = "unanswered"
 	}
 	row(silence, "longest %d ms, of clients p50 %d ms, p99 %d ms", r.Outage, r.OutageP50, r.OutageP99)
-	row("requests", "%d HELLO, %d ECHO, %d WHOIS; %d OK", r.Hellos, r.Echoes, r.Whoises, r.OKs)
+	if r.Recovery != nil {
+		row("after fail", "%v", r.Recovery)
+	}
+	row("at the end", "%d clients have no live path to their root", r.Unserved)
+	row("requests", "%d HELLO, %d ECHO, %d WHOIS, %d MULTICAST_LIKE; %d OK", r.Hellos, r.Echoes, r.Whoises, r.Likes, r.OKs)
 	row("from roots", "%d RENDEZVOUS, %d redirects, %d resets, %d planets", r.Rendezvous, r.Redirects, r.Resets, r.Planets)
 	if r.Configs+r.Denied > 0 {
 		row("network", "%d configurations, %d refusals", r.Configs, r.Denied)
@@ -217,6 +235,7 @@ func (r *Report) print(w io.Writer) {
 		}
 		row("CPU", "swarm %.1f %%%s of a core", 100*r.SwarmCPU/r.Seconds, root)
 	}
+	row("own lag", "%d ms at most, %d datagrams dropped by full sockets", r.Lag, r.Overflowed)
 	tw.Flush()
 }
 
@@ -235,6 +254,12 @@ func (r *Report) verdict(c *config) []string {
 	}
 	if o := time.Duration(r.Outage) * time.Millisecond; c.maxOutage > 0 && o > c.maxOutage {
 		fail("a client waited %s for an answer of a root, limit %s", o, c.maxOutage)
+	}
+	if lag := time.Duration(r.Lag) * time.Millisecond; c.maxLag > 0 && lag > c.maxLag {
+		fail("the swarm itself was %s late, limit %s", lag, c.maxLag)
+	}
+	if r.Recovery != nil && r.Recovery.Hit == 0 {
+		fail("no client used the endpoints of the action fail, so nothing is known about the recovery")
 	}
 	if share := float64(r.Online) / float64(max(r.Clients, 1)); share < c.minOnline {
 		fail("%.4f of all clients found a path to a root, limit %.4f", share, c.minOnline)

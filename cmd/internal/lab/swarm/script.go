@@ -2,8 +2,11 @@ package swarm
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,9 +22,12 @@ type action struct {
 	verb  string
 	share float64
 	sleep time.Duration // of the verb sleep
+
+	endpoints []netip.AddrPort // of the verb fail
+	command   string
 }
 
-// parseAction reads "TIME VERB SHARE", or "TIME sleep SHARE DURATION".
+// parseAction reads "TIME VERB SHARE", "TIME sleep SHARE DURATION", or "TIME fail ENDPOINTS COMMAND".
 func parseAction(text string) (a action, err error) {
 	w := strings.Fields(text)
 	if len(w) < 3 {
@@ -30,10 +36,18 @@ func parseAction(text string) (a action, err error) {
 	if a.at, err = time.ParseDuration(w[0]); err != nil {
 		return a, err
 	}
+	a.verb = w[1]
+	if a.verb == "fail" && len(w) > 3 {
+		_, a.command, _ = strings.Cut(text, w[2])
+		a.endpoints, err = parseEndpoints(w[2])
+		return a, err
+	}
+	if a.verb == "fail" {
+		return a, fmt.Errorf("%q is not TIME fail IP:PORT,... COMMAND", text)
+	}
 	if a.share, err = strconv.ParseFloat(w[2], 64); err != nil || a.share < 0 || a.share > 1 {
 		return a, fmt.Errorf("share %q is not between 0 and 1", w[2])
 	}
-	a.verb = w[1]
 	switch {
 	case a.verb == "sleep" && len(w) == 4:
 		a.sleep, err = time.ParseDuration(w[3])
@@ -45,23 +59,32 @@ func parseAction(text string) (a action, err error) {
 }
 
 // later runs one action of the script when it is due.
-func (s *swarm) later(ctx context.Context, a action) error {
+func (s *Swarm) later(ctx context.Context, a action) error {
 	if !wait.For(ctx, a.at) {
 		return nil
 	}
+	if a.verb == "fail" {
+		return s.Fail(a.endpoints, func() error { return runShell(ctx, a.command) })
+	}
 	var err error
 	r := rand.New(rand.NewPCG(s.cfg.seed, uint64(a.at)))
-	for _, sh := range s.shards {
-		sh.mu.Lock()
-		sh.now()
+	s.eachShard(func(sh *shard) {
 		for _, m := range sh.members {
 			if r.Float64() < a.share && err == nil {
 				err = sh.act(m, a)
 			}
 		}
-		sh.mu.Unlock()
-	}
+	})
 	return err
+}
+
+func runShell(ctx context.Context, command string) error {
+	cmd := exec.CommandContext(ctx, "sh", "-c", command)
+	cmd.WaitDelay = time.Second // a program that it has started again may keep the output open
+	if output, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return fmt.Errorf("-at: %s: %w: %s", strings.TrimSpace(command), err, output)
+	}
+	return nil
 }
 
 // act applies an action to one client. It is called with mu held.
@@ -83,7 +106,7 @@ func (s *shard) act(m *member, a action) error {
 		}
 		s.retired = append(s.retired, m.c.Stats(s.env.Now))
 		c.SetLabel(m.c.Label())
-		m.c = c
+		m.c, m.rejoin = c, 0
 		s.move(m)
 		s.rearm(m)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // batch is the number of datagrams that a shard reads or writes at once.
@@ -21,10 +23,11 @@ const batch = 64
 // rounds, even if datagrams arrive. One mutex guards all state, and is taken once per round.
 type shard struct {
 	conns   []udp.Conn
-	ports   []uint16            // of conns
-	sockOf  map[uint16]uint8    // index into conns, by port
-	roots   map[netip.Addr]bool // with -relay, the only addresses that clients reach; nil: all
-	sources []*source           // of the clients' addresses
+	ports   []uint16         // of conns
+	sockOf  map[uint16]uint8 // index into conns, by port
+	roots   []netip.Addr     // of the planet's endpoints
+	relay   bool             // clients reach only these
+	sources []*source        // of the clients' addresses
 
 	mu        sync.Mutex // guards everything below
 	env       client.Env
@@ -35,11 +38,10 @@ type shard struct {
 	members   []*member
 	current   *member // the client that is being called
 	byAddr    map[vl1.Address]*member
-	timers    agenda     // timers of the clients
-	flows     agenda     // when the next frames are due
-	base      time.Time  // Env.Now is the wall clock at base, plus what passed since on the monotonic clock
-	stamp     int64      // ns since traffic.start, of this round
-	allowed   netip.Addr // the address in roots that got the last datagram
+	timers    agenda    // timers of the clients
+	flows     agenda    // when the next frames are due
+	base      time.Time // Env.Now is the wall clock at base, plus what passed since on the monotonic clock
+	stamp     int64     // ns since traffic.start, of this round
 	count     counters
 	retired   []client.Stats // of clients that were restarted
 	failed    error
@@ -49,6 +51,10 @@ type shard struct {
 	trace     *trace // nil: none
 	nextTrace int64  // ms
 	frame     []byte // buffer for the next frame
+
+	outage    *outage   // nil: none
+	lastRound time.Time // its start
+	recentLag time.Duration
 }
 
 // member is a client of the shard. The fields that every packet needs come first, as in a client.Client.
@@ -62,7 +68,15 @@ type member struct {
 	locals uint8      // how many of socks are used
 	shift  uint8      // offset of socks in shard.conns
 	online bool
+	isHit  bool // by the outage
 	flow   flow
+
+	network    vl2.NetworkID
+	rejoin     int64 // when it asks next for the configuration with -join, ms
+	requests   uint32
+	configured bool
+	servedAt   int64 // after the outage, ms; 0: it waits
+
 	source int     // index into shard.sources
 	uses   []using // with a trace: by root
 	opts   client.Options
@@ -110,11 +124,10 @@ func (s *shard) add(m *member, start int64) {
 }
 
 func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ uint8, b []byte) {
-	if s.roots != nil && to.Addr() != s.allowed { // consecutive datagrams nearly always go to the same address
-		if !s.roots[to.Addr()] {
-			return // -relay drops direct packets between clients
-		}
-		s.allowed = to.Addr()
+	if slices.Contains(s.roots, to.Addr()) {
+		s.count.toRoots.add(Traffic{1, uint64(len(b))})
+	} else if s.relay {
+		return // -relay drops direct packets between clients
 	}
 	x := s.current
 	if x.c != c {
@@ -159,6 +172,9 @@ func (s *shard) warm() {
 // receive passes a datagram to its destination client, if it arrived at that client's address.
 func (s *shard) receive(sock uint8, m *udp.Message, to *member) {
 	s.count.received++
+	if slices.Contains(s.roots, m.Addr.Addr()) {
+		s.count.fromRoots.add(Traffic{1, uint64(m.N)})
+	}
 	if to == nil || to.asleep > s.env.Now || m.Local != to.addr && m.Local.IsValid() {
 		s.count.stray++
 		return
@@ -173,7 +189,18 @@ func (s *shard) receive(sock uint8, m *udp.Message, to *member) {
 	}
 	s.current = to
 	to.c.Receive(&s.env, client.Socket(k), m.Addr, m.Buf[:m.N])
+	s.followUp(to)
 	s.rearm(to)
+}
+
+// followUp runs after each datagram and each timer of a client.
+func (s *shard) followUp(m *member) {
+	if s.traffic.join {
+		s.join(m)
+	}
+	if m.isHit {
+		s.watch(m)
+	}
 }
 
 // run runs rounds until the context ends.
@@ -196,10 +223,15 @@ func (s *shard) run(ctx context.Context, every time.Duration) error {
 func (s *shard) round() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.noteLag(time.Now())
 	s.now()
+	endsFault := s.outage != nil && s.outage.staged
+	if endsFault {
+		s.outage.staged, s.outage.lastOld = false, s.env.Now
+	}
 	for k := range s.conns {
 		g := &s.gaps[k]
-		if g.rounds--; g.rounds > 0 {
+		if g.rounds--; g.rounds > 0 && !endsFault {
 			continue
 		}
 		any, err := s.drain(k)
@@ -261,6 +293,7 @@ func (s *shard) fire() {
 		if m.due = m.asleep; m.asleep <= s.env.Now {
 			s.current = m
 			m.c.Tick(&s.env)
+			s.followUp(m)
 			m.due = m.c.Next()
 		}
 		s.timers.postpone(m.due)

@@ -12,20 +12,24 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// swarm is all clients of a run on real sockets.
-type swarm struct {
+// Swarm is all clients of a run on real sockets.
+type Swarm struct {
 	cfg     *config
 	shards  []*shard
 	traffic traffic
 	trace   *trace // nil: none
+
+	running errgroup.Group
+	cancel  context.CancelFunc
 }
 
 // newSwarm opens the sockets and creates the clients. Nothing is sent before run.
-func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
-	s = &swarm{cfg: cfg}
+func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
+	s = &Swarm{cfg: cfg}
 	defer func() {
 		if err != nil {
 			s.close()
@@ -33,7 +37,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 		}
 	}()
 	s.traffic = traffic{
-		network: cfg.network, configs: cfg.configs, join: cfg.join,
+		configs: cfg.configs, join: cfg.join, rejoin: cfg.joinEvery.Milliseconds(), renews: cfg.renews,
 		fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now(),
 	}
 	for _, r := range cfg.planet.Roots {
@@ -45,7 +49,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	if err := s.open(); err != nil {
 		return s, err
 	}
-	agreed, err := cfg.agreeWithPartners(ids)
+	agreed, err := cfg.agree(ids)
 	if err != nil {
 		return s, err
 	}
@@ -57,9 +61,13 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	members := make([]*member, 0, cfg.clients)
 	run := uint64(time.Now().UnixMilli()) // packet IDs of an earlier run would be replays to the root
 	for i := range cfg.clients {
+		network := vl2.NetworkID(cfg.network)
+		if cfg.networkOf != nil {
+			network = cfg.networkOf(i)
+		}
 		o := client.Options{
 			Family: cfg.mix[i%len(cfg.mix)], Identity: ids[i], Planet: cfg.planet, Seed: cfg.seed ^ run, Sockets: sockets,
-			Networks: []uint64{cfg.network}, AllowLoopback: cfg.loopback, Jitter: 60,
+			Networks: []uint64{uint64(network)}, Subscribes: cfg.join, AllowLoopback: cfg.loopback, Jitter: 60,
 			Repeats: cfg.fresh > 1, Agreed: agreed[i],
 		}
 		c, err := client.New(o)
@@ -67,7 +75,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 			return s, err
 		}
 		sh := s.shards[i%len(s.shards)]
-		m := &member{c: c, opts: o, nat: sh.newNAT(cfg.nats[i%len(cfg.nats)], cfg.natTimeout)}
+		m := &member{c: c, opts: o, network: network, nat: sh.newNAT(cfg.nats[i%len(cfg.nats)], cfg.natTimeout)}
 		to := ids[partner(i, cfg.clients)].Address
 		if cfg.frameEvery > 0 && (cfg.active == 0 || i < cfg.active) && to != ids[i].Address {
 			m.flow = flow{to: to, every: cfg.frameEvery, size: cfg.frameSize}
@@ -84,16 +92,27 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *swarm, err error) {
 	return s, nil
 }
 
-// agreeWithPartners returns for each client the keys of those with which it exchanges frames. Real devices have a processor each. In a
-// swarm, their key agreements would delay all packets, and that would look like the fault of the root.
-func (c *config) agreeWithPartners(ids []*vl1.SecretIdentity) ([][]client.AgreedKey, error) {
+// agree returns for each client the keys of the roots, and of those with which it exchanges frames. Real devices have a processor each.
+// In a swarm, their key agreements would delay all packets, and that would look like the fault of the root.
+func (c *config) agree(ids []*vl1.SecretIdentity) ([][]client.AgreedKey, error) {
 	agreed := make([][]client.AgreedKey, c.clients)
+	for _, root := range c.planet.Roots {
+		var last lastAgreement
+		for i := range agreed {
+			key, err := last.agree(ids[i], &root.Identity)
+			if err != nil {
+				return nil, err
+			}
+			agreed[i] = append(agreed[i], client.AgreedKey{Peer: root.Identity.Address, Key: key})
+		}
+	}
 	if c.configs || c.frameEvery == 0 {
 		return agreed, nil
 	}
+	var last lastAgreement
 	for from := range cmp.Or(c.active, c.clients) {
 		to := partner(from, c.clients)
-		key, err := ids[from].Agree(&ids[to].Key)
+		key, err := last.agree(ids[from], &ids[to].Identity)
 		if err != nil {
 			return nil, err
 		}
@@ -103,17 +122,28 @@ func (c *config) agreeWithPartners(ids []*vl1.SecretIdentity) ([][]client.Agreed
 	return agreed, nil
 }
 
+// lastAgreement saves the work for clients that share one key pair, as those of a benchmark do.
+type lastAgreement struct {
+	between [2]vl1.PublicKey
+	key     vl1.Key
+}
+
+func (l *lastAgreement) agree(own *vl1.SecretIdentity, other *vl1.Identity) (_ vl1.Key, err error) {
+	if between := [2]vl1.PublicKey{own.Key, other.Key}; between != l.between {
+		l.between = between
+		l.key, err = own.Agree(&other.Key)
+	}
+	return l.key, err
+}
+
 // partner returns the client that client i of n sends to. The stride puts partners into different shards.
 func partner(i, n int) int { return (i + n/2 + 1) % n }
 
-func (s *swarm) open() error {
-	var roots map[netip.Addr]bool
-	if s.cfg.relay {
-		roots = make(map[netip.Addr]bool)
-		for _, r := range s.cfg.planet.Roots {
-			for _, e := range r.Endpoints {
-				roots[e.Addr()] = true
-			}
+func (s *Swarm) open() error {
+	var roots []netip.Addr
+	for _, r := range s.cfg.planet.Roots {
+		for _, e := range r.Endpoints {
+			roots = append(roots, e.Addr())
 		}
 	}
 	var sources []*source
@@ -126,7 +156,7 @@ func (s *swarm) open() error {
 			return err
 		}
 		sh := newShard(conns, time.Now())
-		sh.roots, sh.sources = roots, sources
+		sh.roots, sh.relay, sh.sources = roots, s.cfg.relay, sources
 		sh.traffic, sh.trace = &s.traffic, s.trace
 		sh.frame = make([]byte, s.traffic.size)
 		s.shards = append(s.shards, sh)
@@ -134,32 +164,43 @@ func (s *swarm) open() error {
 	return nil
 }
 
-func (s *swarm) close() {
+func (s *Swarm) close() {
 	for _, sh := range s.shards {
 		closeAll(sh.conns)
 	}
 }
 
+// start starts the shards. They run until Stop, which ends the returned context.
+func (s *Swarm) start(ctx context.Context) (live context.Context) {
+	live, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	for _, sh := range s.shards {
+		s.running.Go(func() error { return sh.run(live, s.cfg.poll) })
+	}
+	return live
+}
+
+// Stop ends the clients, and returns the first error of the run.
+func (s *Swarm) Stop() error {
+	s.cancel()
+	s.close()
+	return errors.Join(s.running.Wait(), s.trace.close())
+}
+
 // run runs the ramp and the warm-up, then the measured time, then one more second for packets in flight. The end of ctx ends the measured
 // time early.
-func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counters)) (*Report, error) {
-	live, stop := context.WithCancel(context.Background())
-	defer stop()
-	var g errgroup.Group
-	for _, sh := range s.shards {
-		g.Go(func() error { return sh.run(live, s.cfg.poll) })
-	}
+func (s *Swarm) run(ctx context.Context, each func(now time.Duration, c *counters)) (*Report, error) {
+	live := s.start(ctx)
 	begin := time.Now()
 	s.wait(ctx, max(s.cfg.ramp+s.cfg.warmup, time.Millisecond), begin, each)
 	s.phase(func(t *traffic) { t.measure = true })
 	measured := time.Now()
 	stopProfile, err := startProfile(s.cfg.profile)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(err, s.Stop())
 	}
 	cpu := startMeter(s.cfg.pid)
 	for _, a := range s.cfg.script {
-		g.Go(func() error { return s.later(live, a) })
+		s.running.Go(func() error { return s.later(live, a) })
 	}
 	s.wait(ctx, s.cfg.duration, begin, each)
 	seconds := time.Since(measured).Seconds()
@@ -167,9 +208,8 @@ func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 	stopProfile()
 	s.phase(func(t *traffic) { t.stop = true })
 	wait.For(live, time.Second)
-	stop()
-	s.close()
-	err = errors.Join(g.Wait(), s.trace.close())
+	status, recovery := s.Status(), s.Recovery()
+	err = s.Stop()
 
 	r := &Report{Clients: s.cfg.clients, Seconds: seconds, SwarmCPU: swarmCPU, RootCPU: rootCPU, Families: make(map[string]int), NATs: make(map[string]int)}
 	var stats []client.Stats
@@ -187,22 +227,29 @@ func (s *swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 			}
 		}
 	}
+	r.Unserved, r.Overflowed, r.Recovery = status.Unserved, status.Overflowed, recovery
 	r.fill(s.totals(), stats)
 	return r, err
 }
 
-func (s *swarm) totals() *counters {
+func (s *Swarm) totals() *counters {
 	var all counters
-	for _, sh := range s.shards {
-		sh.mu.Lock()
-		all.merge(&sh.count)
-		sh.mu.Unlock()
-	}
+	s.eachShard(func(sh *shard) { all.merge(&sh.count) })
 	return &all
 }
 
+// eachShard calls f for one shard after the other, with its lock held and its clock set.
+func (s *Swarm) eachShard(f func(*shard)) {
+	for _, sh := range s.shards {
+		sh.mu.Lock()
+		sh.now()
+		f(sh)
+		sh.mu.Unlock()
+	}
+}
+
 // phase changes what all shards do, with all of their locks held.
-func (s *swarm) phase(change func(*traffic)) {
+func (s *Swarm) phase(change func(*traffic)) {
 	for _, sh := range s.shards {
 		sh.mu.Lock()
 		defer sh.mu.Unlock()
@@ -211,7 +258,7 @@ func (s *swarm) phase(change func(*traffic)) {
 }
 
 // wait calls each once a second for the duration d, or until ctx ends if d is 0.
-func (s *swarm) wait(ctx context.Context, d time.Duration, begin time.Time, each func(time.Duration, *counters)) {
+func (s *Swarm) wait(ctx context.Context, d time.Duration, begin time.Time, each func(time.Duration, *counters)) {
 	var end <-chan time.Time
 	if d > 0 {
 		end = time.After(d)

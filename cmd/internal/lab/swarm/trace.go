@@ -29,7 +29,8 @@ type using struct {
 //
 // TIME is in ms since 1970. "answered": the root answered a HELLO, and VALUE is the latency in ms. "redirected": it sent the client to
 // ENDPOINT, and VALUE is the priority of the path. "refused": the client ignored a push that came too soon. "uses": the client now sends to
-// ENDPOINT, or nowhere ("-"). "hears": the client last received from ENDPOINT at time VALUE.
+// ENDPOINT, or nowhere ("-"). "hears": the client last received from ENDPOINT at time VALUE. "served": the client is served again at
+// ENDPOINT, VALUE ms after the action fail.
 type trace struct {
 	mu   sync.Mutex // guards what follows
 	file *os.File
