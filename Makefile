@@ -171,7 +171,7 @@ disasters: ## Run random histories of faults and restores, with an operator who 
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
-	$(GO) run ./scripts/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
+	$(GO) run ./cmd/internal/lab/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
 .PHONY: gateways
 gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]

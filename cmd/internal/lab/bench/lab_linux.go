@@ -77,8 +77,8 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	}
 	if !c.wire {
 		err = l.listen()
-	} else if l.wires, err = newWires(c); err == nil {
-		err = l.wires.at(l.listen)
+	} else if l.wires, err = newWires(ctx, c); err == nil {
+		err = l.wires.far.Do(l.listen)
 	}
 	if err != nil {
 		return nil, err

@@ -130,7 +130,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 		return errors.New("-other: start the command with exec, so that the server can be measured and stopped")
 	}
 	if c.zeroTier {
-		if err := makeAddressesLocal(ctx); err != nil {
+		if err := makeAddressesLocal(); err != nil {
 			return err
 		}
 	}

@@ -10,22 +10,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"unsafe"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
+
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 )
 
 // wiredEnv is set in the copy of the program that runs in a network namespace of its own.
 const wiredEnv = "ROOTD_BENCH_WIRED"
 
-// rerunInNamespace runs this program again in a new network namespace.
+// rerunInNamespace runs this program again in a new network namespace. It keeps its process IDs, because -wire needs kernel threads.
 func rerunInNamespace(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -43,8 +43,7 @@ func rerunInNamespace(ctx context.Context, args []string, stdout, stderr io.Writ
 // generator arrive there in the buffer of a driver, as they do at a card.
 type wires struct {
 	*generator
-	far   chan func() error // runs in the namespace of the load
-	done  chan error
+	far   *internet.Machine // of the load
 	cores [2]int
 	n     int
 	links []link.Link // a program stays attached while its link is referenced
@@ -56,38 +55,21 @@ type wire struct {
 	thread       int // the kernel thread that receives for the server
 }
 
-func newWires(c *config) (*wires, error) {
+func newWires(ctx context.Context, c *config) (*wires, error) {
 	g, err := newGenerator(c.clients)
 	if err != nil {
 		return nil, err
 	}
-	w := &wires{generator: g, far: make(chan func() error), done: make(chan error), cores: c.cores}
-	go w.serve()
-	return w, errors.Join(<-w.done, ip("link set lo up"))
-}
-
-func (w *wires) serve() {
-	runtime.LockOSThread()
-	if unix.Gettid() == os.Getpid() { // the main thread must stay in the namespace of the process
-		defer runtime.UnlockOSThread()
-		var other sync.WaitGroup
-		other.Go(w.serve)
-		other.Wait()
-		return
+	w := &wires{generator: g, cores: c.cores}
+	if w.far, err = internet.NewMachine(ctx, "the load"); err != nil {
+		return nil, err
 	}
-	err := unix.Unshare(unix.CLONE_NEWNET) // the thread ends with the goroutine, because it stays locked
-	if err == nil {
-		err = w.prepare()
-	}
-	w.done <- err
-	for f := range w.far {
-		w.done <- f()
-	}
+	return w, errors.Join(w.far.Do(w.prepare), ip("link set lo up"))
 }
 
 // prepare adds the addresses of the clients to the namespace of the load, and routes blank frames to the generator.
 func (w *wires) prepare() error {
-	if err := ip("link set lo up", "route add local 10.64.0.0/10 dev lo", "link add blanks type veth peer name generator",
+	if err := ip("route add local 10.64.0.0/10 dev lo", "link add blanks type veth peer name generator",
 		"link set blanks arp off up", "link set generator up", fmt.Sprintf("route add %s dev blanks", blanksTo.Addr())); err != nil {
 		return err
 	}
@@ -98,12 +80,6 @@ func (w *wires) prepare() error {
 	return w.attach(i, w.Send)
 }
 
-// at runs f in the namespace of the load. The sockets that f opens stay there.
-func (w *wires) at(f func() error) error {
-	w.far <- f
-	return <-w.done
-}
-
 // plug connects a server, and returns the address for it.
 func (w *wires) plug() (host netip.Addr, c wire, err error) {
 	n := w.n
@@ -111,7 +87,7 @@ func (w *wires) plug() (host netip.Addr, c wire, err error) {
 	host = netip.AddrFrom4([4]byte{10, 0, byte(n), 1})
 	// Kernel threads are found by these names, so they must be unique across namespaces.
 	far, near := fmt.Sprintf("l%d.%x", n, os.Getpid()), fmt.Sprintf("s%d.%x", n, os.Getpid())
-	err = w.at(func() (err error) {
+	err = w.far.Do(func() (err error) {
 		if err := ip(fmt.Sprintf("link add %s type veth peer name %s netns %d", far, near, os.Getpid()), fmt.Sprintf("addr add 10.0.%d.2/24 dev %s", n, far)); err != nil {
 			return err
 		}

@@ -1,28 +1,20 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
+
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // zerotier-one serves no loopback address, and calls ZeroTier's roots. So the comparison with it runs in a network namespace without a way
 // out, in which public addresses are local. They are on a card, because zerotier-one binds its socket to one.
 var isolatedHost = netip.AddrFrom4([4]byte{81, 0, 0, 1})
 
-func makeAddressesLocal(ctx context.Context) error {
-	for _, command := range []string{
-		"link set lo up", "link add br0 up type bridge", "addr add 81.0.0.1/32 dev br0", "route add local 81.0.0.0/8 dev br0",
-	} {
-		if out, err := exec.CommandContext(ctx, "ip", strings.Fields(command)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", command, err, out)
-		}
-	}
-	return nil
+func makeAddressesLocal() error {
+	return ip("link set lo up", "link add br0 up type bridge", "addr add 81.0.0.1/32 dev br0", "route add local 81.0.0.0/8 dev br0")
 }
 
 // prepareZeroTier makes the zerotier-one in dir the root of rootd's planet, and the controller of the same networks. The clients are in its
@@ -32,32 +24,14 @@ func (l *lab) prepareZeroTier(dir string, clients *population) error {
 	if err != nil {
 		return err
 	}
-	files := map[string]string{
-		"planet":     string(planet),
-		"local.conf": `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "allowSecondaryPort": false}}`,
-	}
-	for i, id := range clients.identities {
-		const format, versionAndPaths = "\x02", 10 // see packetpath.DecodeKnownPeer
-		files[filepath.Join("peers.d", id.Address.String()+".peer")] = format + string(id.AppendBinary(nil)) + string(make([]byte, versionAndPaths))
-		if clients.networks == 0 {
-			continue
+	home := zerotier.Home{Planet: planet, Peers: clients.identities, Settings: map[string]any{"allowSecondaryPort": false}}
+	for first := range clients.networks {
+		id, _ := clients.placeOf(first)
+		network := zerotier.Network{ID: id.String(), Subnet: subnet.String(), Members: map[vl1.Address]netip.Addr{}}
+		for i := first; i < len(clients.identities); i += clients.networks {
+			_, network.Members[clients.identities[i].Address] = clients.placeOf(i)
 		}
-		network, ip := clients.placeOf(i)
-		base := filepath.Join("controller.d", "network", network.String())
-		files[base+".json"] = fmt.Sprintf(
-			`{"id": "%s", "nwid": "%[1]s", "objtype": "network", "private": true, "routes": [{"target": "%s"}]}`, network, subnet)
-		files[filepath.Join(base, "member", id.Address.String()+".json")] = fmt.Sprintf(
-			`{"id": "%s", "address": "%[1]s", "nwid": "%s", "objtype": "member", "authorized": true, "ipAssignments": ["%s"]}`,
-			id.Address, network, ip)
+		home.Controls = append(home.Controls, network)
 	}
-	for name, content := range files {
-		file := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-			return err
-		}
-		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-			return err
-		}
-	}
-	return nil
+	return home.Write(dir)
 }

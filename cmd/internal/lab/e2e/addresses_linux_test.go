@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -32,14 +31,12 @@ func startAt(t *testing.T, m *procs.Member, args ...string) *admin.Client {
 // TestEndpointsFollowTheMachine: a home server gets another address while rootd runs, and then loses it.
 func TestEndpointsFollowTheMachine(t *testing.T) {
 	t.Parallel()
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolated(t, nil, nil)
+	if !inside {
 		return
 	}
-	b := binaries{dir}
 	for _, command := range []string{
-		"link set lo up", "link add eth0 type veth peer name docker0", "link set eth0 up", "link set docker0 up",
+		"link add eth0 type veth peer name docker0", "link set eth0 up", "link set docker0 up",
 		"addr add 198.51.100.5/24 dev eth0", "addr add 2001:db8:1::1/64 dev docker0 nodad",
 		"addr add 2001:db8::9/64 dev eth0 nodad preferred_lft 0",
 	} {
@@ -60,8 +57,8 @@ func TestEndpointsFollowTheMachine(t *testing.T) {
 		})
 	}
 	planetHas("198.51.100.5:9993")
-	b.ctl(t, m, "planet", "make", "--from", "current", "--add", "203.0.113.1:9993", "--out", dir+"/next")
-	b.ctl(t, m, "planet", "publish", dir+"/next")
+	b.ctl(t, m, "planet", "make", "--from", "current", "--add", "203.0.113.1:9993", "--out", b.dir+"/next")
+	b.ctl(t, m, "planet", "publish", b.dir+"/next")
 
 	run(t, "ip addr del 198.51.100.5/24 dev eth0")
 	run(t, "ip addr add 198.51.100.77/24 dev eth0")
@@ -78,19 +75,18 @@ func TestEndpointsFollowTheMachine(t *testing.T) {
 // TestFloatingAddress: after a restart, a root contacts its clients from its endpoint, not from the first address of the interface.
 func TestFloatingAddress(t *testing.T) {
 	t.Parallel()
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip"}, "../../../rootd")
+	b, inside := isolated(t, nil, nil)
+	if !inside {
 		return
 	}
 	for _, command := range []string{
-		"link set lo up", "addr add 198.51.100.2/32 dev lo", "route add local 203.0.113.1 dev lo src 198.51.100.2",
+		"addr add 198.51.100.2/32 dev lo", "route add local 203.0.113.1 dev lo src 198.51.100.2",
 		"addr add 203.0.113.1/32 dev lo", "route del local 203.0.113.1 dev lo src 203.0.113.1", // the client sends from the other address
 	} {
 		run(t, "ip "+command)
 	}
 	floating := netip.MustParseAddrPort("203.0.113.1:9993")
-	m := procs.MemberTest(t, binaries{dir}.rootd(), "-listen", "0.0.0.0:9993", "-endpoints", floating.String())
+	m := procs.MemberTest(t, b.rootd(), "-listen", "0.0.0.0:9993", "-endpoints", floating.String())
 	startAndWait(t, m)
 	d := devices(t, 1, readPlanet(t, m), floating)[0]
 	d.hello(t)
@@ -121,20 +117,15 @@ func TestFloatingAddress(t *testing.T) {
 // of the manual, and both reach each other.
 func TestJoinThroughNAT(t *testing.T) {
 	t.Parallel()
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter", "nft"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolated(t, []string{"nft"}, nil)
+	if !inside {
 		return
 	}
-	b := binaries{dir}
-	for _, command := range []string{
-		"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up",
-		"addr add 203.0.113.2/32 dev lo", "route add 203.0.113.1 dev br0 src 203.0.113.2",
-	} {
-		run(t, "ip "+command)
-	}
+	addHub(t, "10.92.0.254")
+	run(t, "ip addr add 203.0.113.2/32 dev lo")
+	run(t, "ip route add 203.0.113.1 dev br0 src 203.0.113.2")
 	cloud, other := procs.MemberTest(t, b.rootd()), procs.MemberTest(t, b.rootd())
-	run(t, separate(t, cloud, 1)+"ip route add default via 10.92.0.254")
+	ipOn(t, separate(t, cloud, 1), "route add default via 10.92.0.254")
 	for _, command := range []string{
 		"add table ip cloud",
 		"add chain ip cloud private { type filter hook output priority raw ; }",
@@ -161,15 +152,11 @@ func TestJoinThroughNAT(t *testing.T) {
 // TestMemberMovesWhileItRuns: a member with guessed addresses gets another one. Its connections to the leader are from the old one.
 func TestMemberMovesWhileItRuns(t *testing.T) {
 	t.Parallel()
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolated(t, nil, nil)
+	if !inside {
 		return
 	}
-	b := binaries{dir}
-	for _, command := range []string{"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
-		run(t, "ip "+command)
-	}
+	addHub(t, "10.92.0.254")
 	fixed, home := procs.MemberTest(t, b.rootd()), procs.MemberTest(t, b.rootd())
 	separate(t, fixed, 1)
 	c := startAt(t, fixed, "-name", "fixed")

@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"net"
@@ -65,12 +66,12 @@ var engineFiles = map[string]string{
 
 // composeHost is a server with a container engine and the compose file.
 type composeHost struct {
-	*host
+	*container
 	file   string
 	edited int // lines
 }
 
-func newEngine(t *testing.T, name string, n int) *host {
+func newEngine(t *testing.T, name string, n int) *container {
 	t.Helper()
 	h := newHost(t, name, n)
 	for file, text := range engineFiles {
@@ -88,16 +89,13 @@ func newEngine(t *testing.T, name string, n int) *host {
 
 func newComposeHost(t *testing.T, name string, n int) *composeHost {
 	t.Helper()
-	h := &composeHost{host: newEngine(t, name, n), file: blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0]}
-	h.start("podman system service --time=0 $DOCKER_HOST")
+	h := &composeHost{container: newEngine(t, name, n), file: blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0]}
+	h.spawn("podman system service --time=0 $DOCKER_HOST")
 	h.await("OK", "curl -s --unix-socket engine/socket http://engine/_ping")
 	h.write("compose.yaml", h.file)
 	t.Cleanup(func() {
 		if t.Failed() {
-			c := h.command("podman logs --tail 40 --latest")
-			cmd := exec.Command(c.Path, c.Args...)
-			cmd.Env = append(os.Environ(), c.Env...)
-			output, _ := cmd.CombinedOutput()
+			output, _ := h.run(context.WithoutCancel(t.Context()), "podman logs --tail 40 --latest")
 			t.Logf("log of %s:\n%s", name, output)
 		}
 	})
@@ -208,12 +206,13 @@ func TestCompose(t *testing.T) {
 	t.Parallel()
 	version := regexp.MustCompile(`image: .*:(.*)`).FindStringSubmatch(blocksOf(t, "README.md", "## With Docker Compose", "yaml")[0])[1]
 	programs := []string{"podman", "crun", "docker-compose", "docker-registry"}
-	dir, inside := isolated(t, programs, func() string { return buildImages(t, version) })
+	bin, inside := isolatedAsRoot(t, programs, func() string { return buildImages(t, version) })
 	if !inside {
 		return
 	}
-	publish(t, dir, version)
-	laptop, desktop := newDevice(t, binaries{dir}, "laptop", 11), newDevice(t, binaries{dir}, "desktop", 12)
+	addHub(t, hub)
+	publish(t, bin.dir, version)
+	laptop, desktop := newDevice(t, bin, "laptop", 11), newDevice(t, bin, "desktop", 12)
 	members := []*composeHost{newComposeHost(t, "fra1", 1), newComposeHost(t, "ams1", 2), newComposeHost(t, "nyc1", 3)}
 	first := members[0]
 
@@ -229,7 +228,7 @@ func TestCompose(t *testing.T) {
 	first.sh(strings.ReplaceAll(commandsOf(t, "## Keep the recovery key"), "sudo ", ""))
 	root := first.status().Address
 
-	members[2].loadImage(dir, version)
+	members[2].loadImage(bin.dir, version)
 	for _, m := range members[1:] {
 		m.join(first)
 	}
@@ -239,10 +238,10 @@ func TestCompose(t *testing.T) {
 		began := time.Now()
 		m.lose()
 		m.up()
-		if s := m.status(); s.Address != root || s.Name != m.name {
-			t.Fatalf("%s is back as member %s of root %s, not of %s", m.name, s.Name, s.Address, root)
+		if s := m.status(); s.Address != root || s.Name != m.Name {
+			t.Fatalf("%s is back as member %s of root %s, not of %s", m.Name, s.Name, s.Address, root)
 		}
-		t.Logf("figure: %s is back with an empty volume after %.0f s", m.name, time.Since(began).Seconds())
+		t.Logf("figure: %s is back with an empty volume after %.0f s", m.Name, time.Since(began).Seconds())
 		m.awaitThreeVoters()
 	}
 	laptop.reaches(desktop)
@@ -252,7 +251,7 @@ func TestCompose(t *testing.T) {
 	if s := first.status(); s.Address != root {
 		t.Fatalf("the restored root is %s, not %s", s.Address, root)
 	}
-	tablet := newDevice(t, binaries{dir}, "tablet", 13)
+	tablet := newDevice(t, bin, "tablet", 13)
 	tablet.accept(first.sh(inContainer + "rootctl network invite home"))
 	if hasRealClient(t) {
 		laptop.sh("/etc/init.d/zerotier-one restart") // it may be at a member that is gone, and would need minutes to leave
@@ -261,19 +260,19 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-func upgradeUnderPings(t *testing.T, members []*composeHost, from, to *host) {
+func upgradeUnderPings(t *testing.T, members []*composeHost, from, to *container) {
 	t.Helper()
 	members[0].says("new image", inContainer+"rootctl upgrade /usr/bin/rootd --yes")
 	var pings *procs.Process
 	if hasRealClient(t) {
-		pings = from.start("ping -n -i 0.1 " + to.virtualAddress())
+		pings = from.spawn("ping -n -i 0.1 " + to.virtualAddress())
 	}
 	for _, m := range members {
 		m.set("image", "ghcr.io/rootd/rootd:"+nextVersion)
 		m.up()
 		m.awaitThreeVoters()
 		if got := m.status().Version; !strings.Contains(got, nextVersion) {
-			t.Fatalf("%s runs %s", m.name, got)
+			t.Fatalf("%s runs %s", m.Name, got)
 		}
 	}
 	members[0].sh(inContainer + "rootctl upgrade finalize --yes")
@@ -364,7 +363,7 @@ func loseAllTwice(t *testing.T, members []*composeHost) {
 	first.says("before", inContainer+"rootctl network list")
 
 	second.join(first) // it still has the return token of the lost cluster
-	first.await(second.name+` +\d+ +up +voter`, inContainer+"rootctl member list")
+	first.await(second.Name+` +\d+ +up +voter`, inContainer+"rootctl member list")
 	second.lose()
 	first.sh(strings.Replace(commandsOf(t, "## A lost volume"), "recover", "recover --yes", 1))
 

@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -196,7 +195,7 @@ type ledger struct {
 func (d *disaster) readLedger() ledger {
 	d.Helper()
 	ctx, began := deadline(d.T), time.Now()
-	c := admin.NewClient(fmt.Sprintf("/proc/%d/root%s/admin.sock", d.members[0].pid, memberDir))
+	c := admin.NewClient(d.members[0].File(memberDir + "/admin.sock"))
 	defer c.Close()
 	must := func(answer any, err error) any {
 		d.Helper()
@@ -229,9 +228,7 @@ func (d *disaster) readLedger() ledger {
 // loseAllMembers ends the machines with all their processes, disks and addresses.
 func (d *disaster) loseAllMembers() (lost time.Time) {
 	for _, m := range d.members {
-		if err := syscall.Kill(m.pid, syscall.SIGKILL); err != nil {
-			d.Fatal(err)
-		}
+		m.Close()
 	}
 	d.members = nil
 	return time.Now()

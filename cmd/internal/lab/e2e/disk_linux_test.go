@@ -41,22 +41,10 @@ func TestHangingDisk(t *testing.T) {
 		serveDisk(t, dir)
 		return
 	}
-	if dir := os.Getenv(insideEnv); dir != "" {
-		binaries{dir}.hangingDisk(t)
-		return
-	}
-	if testing.Short() {
-		t.Skip("builds and starts processes")
-	}
 	t.Parallel()
-	out, err := runAgain(t, syscall.CLONE_NEWNS, procs.Build(t, "../../../rootd"), "-test.timeout=0")
-	switch {
-	case bytes.Contains(out, []byte("--- SKIP")):
-		t.Skipf("cannot mount a FUSE file system:\n%s", out)
-	case err != nil:
-		t.Errorf("in the namespace: %v\n%s", err, out)
+	if b, inside := isolated(t, nil, nil); inside {
+		b.hangingDisk(t)
 	}
-	t.Logf("%s", out)
 }
 
 // serveDisk serves the files of a directory until the process ends.

@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -27,38 +26,27 @@ import (
 // namespace than rootd, because the program sees only packets that arrive at a network interface.
 func TestExpress(t *testing.T) {
 	t.Parallel()
-	if dir := os.Getenv(insideEnv); dir != "" {
-		binaries{dir}.express(t)
-		return
-	}
 	if os.Geteuid() != 0 {
 		t.Skip("only root can load an XDP program")
 	}
-	inNamespace(t, []string{"ip"}, "../../../rootd")
+	if b, inside := isolated(t, nil, nil); inside {
+		b.express(t)
+	}
 }
 
-// elsewhere runs f in another network namespace, which is connected to this one. The sockets that f opens stay there.
-func elsewhere(t *testing.T, f func()) {
+// elsewhere runs f on a new machine, whose interface devicesN is connected to rootN of this one. The sockets that f opens stay there.
+func elsewhere(t *testing.T, n int, address string, f func()) {
 	t.Helper()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread()
-		if unix.Gettid() == os.Getpid() { // the main thread defines the namespace of the process, so use another thread
-			defer runtime.UnlockOSThread()
-			elsewhere(t, f)
-			return
-		}
-		// The thread ends with the goroutine, because it stays locked.
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			t.Error(err)
-			return
-		}
+	name := fmt.Sprint("devices", n)
+	far := newMachine(t, name)
+	run(t, fmt.Sprintf("ip link add root%d type veth peer name %s netns %s", n, name, far.Path()))
+	ipOn(t, far, "addr add "+address+" dev "+name, "link set "+name+" up")
+	if err := far.Do(func() error {
+		wholeChecksums(t, name)
 		f()
-	}()
-	<-done
-	if t.Failed() {
-		t.FailNow()
+		return nil
+	}); err != nil {
+		t.Fatal(err)
 	}
 }
 
@@ -97,7 +85,6 @@ func withoutChecksums(t *testing.T, d *device) {
 func (b binaries) express(t *testing.T) {
 	at := netip.MustParseAddrPort("10.93.0.1:9993")
 	m := procs.MemberTest(t, b.rootd(), "-listen", "0.0.0.0:9993,[::]:9993", "-endpoints", at.String(), "-relay-express", "auto")
-	run(t, "ip link set lo up")
 	startAndWait(t, m)
 	if out := m.Process().Output(); strings.Contains(out, "relay.express does not work") {
 		if os.Getenv(requireEnv) != "" && !strings.Contains(out, "capabilities") {
@@ -106,13 +93,7 @@ func (b binaries) express(t *testing.T) {
 		t.Skip("figure: skipped: " + out)
 	}
 	var all []*device
-	elsewhere(t, func() {
-		run(t, fmt.Sprintf("ip link add devices0 type veth peer name root0 netns %d", os.Getpid()))
-		run(t, "ip addr add 10.93.0.2/24 dev devices0")
-		run(t, "ip link set devices0 up")
-		wholeChecksums(t, "devices0")
-		all = devices(t, 2, readPlanet(t, m), at)
-	})
+	elsewhere(t, 0, "10.93.0.2/24", func() { all = devices(t, 2, readPlanet(t, m), at) })
 	run(t, "ip addr add 10.93.0.1/24 dev root0")
 	run(t, "ip link set root0 up")
 	l := expressTest{T: t, m: m, from: all[0], to: all[1]}
@@ -146,11 +127,7 @@ func (b binaries) express(t *testing.T) {
 	l.forwards("by a route for the address of the root")
 
 	var over6 *device
-	elsewhere(t, func() {
-		run(t, fmt.Sprintf("ip link add devices1 type veth peer name root1 netns %d", os.Getpid()))
-		run(t, "ip addr add 10.94.0.2/24 dev devices1")
-		run(t, "ip link set devices1 up")
-		wholeChecksums(t, "devices1")
+	elsewhere(t, 1, "10.94.0.2/24", func() {
 		run(t, "ip addr add fd94::2/64 dev devices1 nodad")
 		over6 = devices(t, 4, readPlanet(t, m), netip.MustParseAddrPort("[fd94::1]:9993"))[3]
 		l.to = devices(t, 3, readPlanet(t, m), netip.MustParseAddrPort("10.94.0.1:9993"))[2]

@@ -2,7 +2,7 @@ package e2e_test
 
 import (
 	"fmt"
-	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,19 +15,14 @@ import (
 func (b binaries) machineWith(t *testing.T, n int, v4, v6 bool) (*procs.Member, binaries) {
 	t.Helper()
 	m := procs.MemberTest(t, b.rootd())
-	enter := separate(t, m, n)
+	machine := separate(t, m, n)
 	if v6 {
-		run(t, enter+fmt.Sprintf("ip addr add fd92::%d/64 dev eth0 nodad", n))
+		ipOn(t, machine, fmt.Sprintf("addr add fd92::%d/64 dev eth0 nodad", n))
 	}
 	if !v4 {
-		run(t, enter+"ip -4 addr flush dev eth0")
+		ipOn(t, machine, fmt.Sprintf("addr del 10.92.0.%d/24 dev eth0", n))
 	}
-	there := binaries{t.TempDir()}
-	script := "#!/bin/sh\nexec " + enter + b.rootctl() + " \"$@\"\n"
-	if err := os.WriteFile(there.rootctl(), []byte(script), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	return m, there
+	return m, binaries{filepath.Dir(programOn(t, machine, b.rootctl()))}
 }
 
 func newToken(t *testing.T, c *admin.Client, r admin.TokenRequest) string {
@@ -42,15 +37,11 @@ func newToken(t *testing.T, c *admin.Client, r admin.TokenRequest) string {
 // TestOnlyIPv6: machines with only IPv6 become a member and the second cluster, without any setting. One with only IPv4 is refused then.
 func TestOnlyIPv6(t *testing.T) {
 	t.Parallel()
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolated(t, nil, nil)
+	if !inside {
 		return
 	}
-	b := binaries{dir}
-	for _, command := range []string{"link set lo up", addBridge("br0"), "link set br0 up"} {
-		run(t, "ip "+command)
-	}
+	addHub(t)
 	both, _ := b.machineWith(t, 1, true, true)
 	first := startAt(t, both, "-name", "both")
 

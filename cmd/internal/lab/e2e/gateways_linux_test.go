@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -57,18 +58,12 @@ func (o *office) run(t *testing.T, f func(*office)) {
 	t.Helper()
 	t.Parallel() // real clients mostly wait for their timers
 	clients := testenv.ZeroTier(t)
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter", "curl", "ping", "nft"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolatedAsRoot(t, []string{"nft"}, nil)
+	if !inside {
 		return
 	}
-	for _, command := range []string{"link set lo up", addBridge("br0"), "link set br0 up"} {
-		run(t, "ip "+command)
-	}
-	o.T, o.programs, o.clients = t, binaries{dir}, [2]string{clients.One, clients.Other}
+	addHub(t)
+	o.T, o.programs, o.clients = t, b, [2]string{clients.One, clients.Other}
 	o.startCluster()
 	o.router = o.addRouter(7)
 	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)
@@ -126,19 +121,21 @@ func (o *office) addRouter(lan int) *container {
 // addMachine adds a machine to the LAN of a router.
 func (o *office) addMachine(router *container, ip string, version int) *container {
 	c, _ := o.addServer(version)
-	run(o.T, fmt.Sprintf("ip link set v%d netns %d name to%d", o.machines, router.pid, c.pid))
-	router.must("ip link set to%d master lan up", c.pid)
+	run(o.T, "ip link set "+c.Name+" netns "+router.Path())
+	router.must("ip link set %s master lan up", c.Name)
 	c.must("ip addr flush dev eth0; ip addr add %s/24 dev eth0; ip route replace default via %s.1", ip, ip[:strings.LastIndex(ip, ".")])
 	return c
 }
 
 func (o *office) addDevice(name string, router *container, ip string, version int) *container {
 	c := o.addMachine(router, ip, version)
-	settings := `"portMappingEnabled": false, "allowTcpFallbackRelay": false`
+	var home zerotier.Home
 	if o.ownPorts {
-		settings += fmt.Sprintf(`, "primaryPort": %d`, 10_000+o.machines)
+		home.Settings = map[string]any{"primaryPort": 10_000 + o.machines}
 	}
-	c.must(`echo '{"settings": {%s}}' >%s/local.conf`, settings, c.home)
+	if err := home.Write(c.File(c.home)); err != nil {
+		o.Fatal(err)
+	}
 	c.must("echo %s >/run/name", name)
 	c.start(o.planet)
 	return c
@@ -188,9 +185,9 @@ func (o *office) startCluster() {
 	o.members[0].must("cp %s/planet %s", memberDir, o.planet)
 }
 
-// printLogOnFailure opens the log of a member now, because its container has ended when the test cleans up.
+// printLogOnFailure opens the log of a member now, because its container may have ended when the test cleans up.
 func (o *office) printLogOnFailure(m *container) {
-	file, err := os.Open(fmt.Sprintf("/proc/%d/root/run/rootd.log", m.pid))
+	file, err := os.Open(m.File("/run/rootd.log"))
 	if err != nil {
 		o.Fatal(err)
 	}
@@ -255,7 +252,7 @@ func (o *office) sendsTo(ip string, gateway *container) string {
 
 // plug connects a machine of the office to its switch, or cuts it off without a sign.
 func (o *office) plug(c *container, isIn bool) {
-	o.router.must("ip link set to%d %s", c.pid, map[bool]string{true: "master lan", false: "nomaster"}[isIn])
+	o.router.must("ip link set %s %s", c.Name, map[bool]string{true: "master lan", false: "nomaster"}[isIn])
 }
 
 // silenceAfter returns for how long laptop and tablet get no answer from the printer after a fault.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -39,8 +40,8 @@ type moonHome struct {
 // newMoonLab has members at some places. The clients take the two versions in turn.
 func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome) *moonLab {
 	t.Helper()
-	zerotier := testenv.ZeroTier(t)
-	programs := []string{zerotier.One, zerotier.Other}
+	versions := testenv.ZeroTier(t)
+	programs := []string{versions.One, versions.Other}
 	l := &moonLab{whyLab: &whyLab{T: t, bin: bin, first: bin, dir: t.TempDir()}}
 	l.internet = &internet.Internet{Pass: func(*internet.Packet) bool { return true }}
 	site := func(name string, x float64) *internet.Site {
@@ -57,8 +58,7 @@ func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome)
 		name := fmt.Sprint("client", i)
 		home, err := internet.AddHome(t.Context(), site(name, h.x), h.nat, true, false)
 		l.must(err)
-		c := &whyClient{Home: home, program: programs[i%len(programs)], dir: filepath.Join(l.dir, name), ip: fmt.Sprint("10.99.0.", 10+i)}
-		l.clients = append(l.clients, c)
+		l.clients = append(l.clients, l.newClient(home, programs[i%len(programs)], fmt.Sprint("10.99.0.", 10+i)))
 	}
 	var running sync.WaitGroup
 	running.Go(func() { _ = l.internet.Run(t.Context()) })
@@ -98,11 +98,9 @@ func (l *moonLab) startForeignRoots(program string, sites []*internet.Site) {
 		args = append(args, "--root", fmt.Sprintf("%s/identity.public=%v:9993", dir, s.IPv4()))
 	}
 	l.ctl(args...)
-	const settings = `{"settings": {"allowTcpFallbackRelay": false, "portMappingEnabled": false, "allowSecondaryPort": false}}`
 	for _, s := range sites {
-		dir := filepath.Join(l.dir, s.Name)
-		l.sh(s.Machine, fmt.Sprintf("cp %[2]s/planet %[1]s; echo '%[3]s' > %[1]s/local.conf", dir, l.planet, settings))
-		l.start(s.Machine, program, "-U", dir)
+		root := &zerotier.Node{On: s.Machine, Program: program, Dir: filepath.Join(l.dir, s.Name)}
+		startNode(l.T, root, l.planet, zerotier.Home{Settings: map[string]any{"allowSecondaryPort": false}})
 	}
 }
 
@@ -111,7 +109,7 @@ func (l *moonLab) runInstallCommand(c *whyClient) {
 	l.Helper()
 	var invitation admin.NewInvitation
 	l.must(json.Unmarshal([]byte(l.ctl("network", "invite", "home", "-o", "json")), &invitation))
-	l.Log(l.sh(c.Machine, fmt.Sprintf("export ZEROTIER_HOME=%s no_proxy='*'; %s 2>&1", c.dir, invitation.Shell)))
+	l.Log(l.sh(c.Machine, fmt.Sprintf("export ZEROTIER_HOME=%s no_proxy='*'; %s 2>&1", c.Dir, invitation.Shell)))
 }
 
 var pingTime = regexp.MustCompile(`time=([0-9.]+) ms`)
@@ -216,8 +214,7 @@ func TestMoon(t *testing.T) {
 	l.settle("after the relay was turned off", a, b, false, time.Minute)
 	l.ctl("upstream", "relay", "on")
 	for _, client := range []*whyClient{a, b} {
-		client.process.Kill()
-		client.address = ""
+		client.Process.Kill()
 		l.startClient(client, l.planet)
 	}
 	l.settle("after both clients have restarted", a, b, true, 2*time.Minute)

@@ -3,92 +3,25 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// container is a machine at 10.92.0.n without a service manager, in which a real zerotier-one runs. Its processes end with the test.
-type container struct {
-	t         *testing.T
-	pid       int
-	bin, home string
-	address   vl1.Address
-}
-
+// newContainer returns the container vN at 10.92.0.N, which has a real client and sees only its own processes.
 func newContainer(t *testing.T, n int, zerotier, home string) *container {
 	t.Helper()
-	c := &container{t: t, bin: t.TempDir(), home: home}
-	for _, name := range []string{"zerotier-one", "zerotier-cli", "zerotier-idtool"} {
-		if err := os.Symlink(zerotier, filepath.Join(c.bin, name)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	first := exec.CommandContext(t.Context(), "sleep", "7200")
-	namespaces := uintptr(syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS)
-	first.SysProcAttr = &syscall.SysProcAttr{Cloneflags: namespaces, Pdeathsig: syscall.SIGKILL}
-	if err := first.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = first.Wait() })
-	c.pid = first.Process.Pid
-	run(t, fmt.Sprintf("ip link add v%d type veth peer name eth0 netns %d", n, c.pid))
-	run(t, fmt.Sprintf("ip link set v%d master br0 up", n))
-	c.must(`mount --make-rprivate /; mount -t proc none /proc
-		for dir in /var/lib /run /etc/init.d; do [ ! -d $dir ] || mount -t tmpfs none $dir; done
-		ip link set lo up; ip link set eth0 up; ip addr add 10.92.0.%d/24 dev eth0
-		mkdir -p '%s'; cd '%[2]s'; zerotier-idtool generate identity.secret identity.public`, n, home)
-	c.address, _ = vl1.ParseAddress(c.must("cut -d: -f1 '%s/identity.public'", home))
+	c := addContainer(t, fmt.Sprint("v", n), fmt.Sprint("10.92.0.", n), true, "/var/lib /run /etc/init.d")
+	c.env = []string{"-i"}
+	c.install(zerotier, home)
 	return c
-}
-
-func (c *container) command(script string) procs.Command {
-	path := "PATH=" + c.bin + ":" + os.Getenv("PATH")
-	return procs.Command{Path: "nsenter", Args: []string{"-t", strconv.Itoa(c.pid), "-n", "-m", "-p", "env", "-i", path, "sh", "-ec", script}}
-}
-
-func (c *container) try(format string, args ...any) (output string, ok bool) {
-	c.t.Helper()
-	p := procs.StartTest(c.t, c.command(fmt.Sprintf(format, args...)))
-	code, err := p.Wait(deadline(c.t))
-	return strings.TrimSpace(p.Output()), err == nil && code == 0
-}
-
-func (c *container) must(format string, args ...any) string {
-	c.t.Helper()
-	output, ok := c.try(format, args...)
-	if !ok {
-		c.t.Fatalf("%s:\n%s", fmt.Sprintf(format, args...), output)
-	}
-	return output
-}
-
-func (c *container) until(format string, args ...any) {
-	c.t.Helper()
-	eventually(c.t, fmt.Sprintf(format, args...), func() bool {
-		_, ok := c.try(format+" || { sleep 0.3; false; }", args...)
-		return ok
-	})
-}
-
-func (c *container) cli() string { return "zerotier-cli '-D" + c.home + "'" }
-
-func (c *container) start(planet string) {
-	c.t.Helper()
-	c.must("cp %s '%s/planet'; zerotier-one -U -d '%[2]s' >/dev/null 2>&1", planet, c.home)
-	c.until("%s info", c.cli())
 }
 
 func (c *container) isOnlyIn(id vl2.NetworkID) {
@@ -114,24 +47,15 @@ func withRealClients(t *testing.T, f func(b binaries, m *procs.Member, zerotier,
 	t.Helper()
 	t.Parallel() // real clients mostly wait for their timers
 	clients := testenv.ZeroTier(t)
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
-	dir := os.Getenv(insideEnv)
-	if dir == "" {
-		inNamespace(t, []string{"ip", "nsenter", "curl", "wget", "ping", "ssh", "dropbear"}, "../../../rootd", "../../../rootctl")
+	b, inside := isolatedAsRoot(t, []string{"wget", "ssh", "dropbear"}, nil)
+	if !inside {
 		return
 	}
-	for _, command := range []string{"link set lo up", addBridge("br0"), "addr add 10.92.0.254/24 dev br0", "link set br0 up"} {
-		run(t, "ip "+command)
-	}
-	b := binaries{dir}
+	addHub(t, "10.92.0.254")
 	m := procs.MemberTest(t, b.rootd())
 	startAt(t, m, "-listen", "10.92.0.254:9993", "-endpoints", "10.92.0.254:9993", "-tcp-listen", "10.92.0.254:443")
 	f(b, m, clients.One, clients.Other)
 }
-
-const usualHome = "/var/lib/zerotier-one"
 
 // withoutCurl is a script that hides curl from a container.
 const withoutCurl = `while curl=$(command -v curl) && [ -x "$curl" ]; do mount --bind /dev/null "$curl"; hash -r; done`

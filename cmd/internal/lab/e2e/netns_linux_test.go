@@ -1,16 +1,18 @@
 package e2e_test
 
 import (
-	"errors"
+	"bytes"
+	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
-	"runtime"
+	"path/filepath"
+	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
@@ -25,52 +27,67 @@ const (
 // ignore other answers. The test needs its own addresses, so it runs in a network namespace.
 func TestAnswersFromTheAddressAsked(t *testing.T) {
 	t.Parallel()
-	if dir := os.Getenv(insideEnv); dir != "" {
-		binaries{dir}.answersFromTheAddressAsked(t)
-		return
+	if b, inside := isolated(t, nil, nil); inside {
+		b.answersFromTheAddressAsked(t)
 	}
-	inNamespace(t, []string{"ip"}, "../../../rootd")
 }
 
-// inNamespace builds packages and runs the current test again in a new network namespace. It skips the test if that is not possible. It
-// logs the child's output lines that contain "figure: ".
-func inNamespace(t *testing.T, tools []string, packages ...string) {
+// isolated runs the current test again with its own network, mounts and processes, and returns false. It logs the lines of that run which
+// contain "figure: ". In the second run, it returns true and the directory that build has filled. A nil build stands for rootd and rootctl.
+//
+// The test is skipped if it lacks namespaces, or one of the programs.
+func isolated(t *testing.T, programs []string, build func() string) (b binaries, inside bool) {
 	t.Helper()
+	if dir := os.Getenv(insideEnv); dir != "" {
+		if err := internet.Enter(); err != nil {
+			t.Fatal(err)
+		}
+		run(t, "ip link set lo up")
+		return binaries{dir}, true
+	}
 	if testing.Short() {
 		t.Skip("builds and starts processes")
 	}
-	for _, tool := range tools {
-		testenv.Program(t, tool)
+	for _, program := range append(programs, "ip", "unshare", "nsenter") {
+		testenv.Program(t, program)
 	}
-	out, err := runAgain(t, syscall.CLONE_NEWNET, procs.Build(t, packages...))
-	if _, ran := errors.AsType[*exec.ExitError](err); err != nil && !ran && os.Getenv(requireEnv) == "" {
-		t.Skipf("no network namespaces here: %v", err)
+	trial := exec.CommandContext(t.Context(), "sh", "-ec", "mount --make-rprivate /; mount -t proc proc /proc")
+	if err := internet.RunIsolated(trial); err != nil && os.Getenv(requireEnv) == "" {
+		t.Skipf("no namespaces here: %v", err)
 	}
-	if err != nil {
-		t.Errorf("in the namespace: %v\n%s", err, out)
+	if build == nil {
+		build = func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") }
 	}
-	for line := range strings.Lines(string(out)) {
-		if _, figure, ok := strings.Cut(line, "figure: "); ok {
-			t.Log(strings.TrimSpace(figure))
-		}
+	// The shell is the first process, and collects those that have lost their parent.
+	again := exec.CommandContext(t.Context(), "sh", "-c", `"$@"; exit $?`, "sh", os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
+	var output bytes.Buffer
+	again.Env, again.Stdout, again.Stderr = append(os.Environ(), insideEnv+"="+build()), &output, &output
+	if err := internet.RunIsolated(again); err != nil {
+		t.Errorf("in the namespaces: %v\n%s", err, &output)
 	}
+	for _, figure := range regexp.MustCompile(`figure: (.*)`).FindAllSubmatch(output.Bytes(), -1) {
+		t.Logf("%s", figure[1])
+	}
+	if strings.Contains(output.String(), "--- SKIP: "+t.Name()+" ") {
+		t.Skipf("in the namespaces:\n%s", &output)
+	}
+	return binaries{}, false
 }
 
-// runAgain runs the current test in a child process with new namespaces, and returns its output. The binaries are in dir.
-func runAgain(t *testing.T, namespaces uintptr, dir string, flags ...string) ([]byte, error) {
+// isolatedAsRoot is [isolated] for tests with containers or real clients. It hides the directories in which services keep their files.
+func isolatedAsRoot(t *testing.T, programs []string, build func() string) (b binaries, inside bool) {
 	t.Helper()
-	inside := exec.CommandContext(t.Context(), os.Args[0], append([]string{"-test.run=^" + t.Name() + "$", "-test.v"}, flags...)...)
-	inside.Env = append(os.Environ(), insideEnv+"="+dir)
-	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: namespaces, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // become root in a new user namespace
-		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
-		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
 	}
-	// Pdeathsig fires when the thread that started the child ends. Another test could take this thread over and end it.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	return inside.CombinedOutput()
+	if b, inside = isolated(t, append(programs, "curl", "ping"), build); inside {
+		for _, private := range []string{"/run", "/var/lib", "/var/cache", "/dev/shm", "/sys/fs/cgroup", "/etc/init.d"} {
+			if _, err := os.Stat(private); err == nil {
+				run(t, "mount -t tmpfs -o mode=755 tmpfs "+private)
+			}
+		}
+	}
+	return b, inside
 }
 
 // run runs a command that must succeed.
@@ -84,7 +101,6 @@ func run(t *testing.T, command string) {
 
 func (b binaries) answersFromTheAddressAsked(t *testing.T) {
 	addrs := []string{"10.91.1.1", "10.91.2.1", "fd91:1::1", "fd91:2::1"}
-	run(t, "ip link set lo up")
 	for _, a := range addrs {
 		run(t, "ip addr add "+a+" dev lo")
 	}
@@ -115,4 +131,50 @@ func needsIdleMachine(t *testing.T) {
 // or removing one machine can make the ARP entries of all others wrong.
 func addBridge(name string) string {
 	return "link add " + name + " address 02:00:00:00:00:01 type bridge"
+}
+
+// addHub adds the bridge that machines are plugged into, and gives the test its addresses on it.
+func addHub(t *testing.T, addresses ...string) {
+	t.Helper()
+	run(t, "ip "+addBridge("br0"))
+	for _, address := range addresses {
+		run(t, "ip addr add "+address+"/24 dev br0")
+	}
+	run(t, "ip link set br0 up")
+}
+
+// plug connects a machine to the hub. The hub's end of the cable has the name of the machine.
+func plug(t *testing.T, m *internet.Machine, address string) {
+	t.Helper()
+	run(t, "ip link add "+m.Name+" master br0 up type veth peer name eth0 netns "+m.Path())
+	ipOn(t, m, "addr add "+address+"/24 dev eth0", "link set eth0 up")
+}
+
+// newMachine returns a machine that has only a network of its own.
+func newMachine(t *testing.T, name string) *internet.Machine {
+	t.Helper()
+	m, err := internet.NewMachine(t.Context(), name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(m.Close)
+	return m
+}
+
+// ipOn runs commands of ip(8) that must succeed.
+func ipOn(t *testing.T, m *internet.Machine, commands ...string) {
+	t.Helper()
+	if err := m.IP(t.Context(), commands...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// programOn returns a script that runs a program on a machine. It has the same name.
+func programOn(t *testing.T, m *internet.Machine, program string) string {
+	t.Helper()
+	c, script := m.Command(program), filepath.Join(t.TempDir(), filepath.Base(program))
+	if err := os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec %s %s \"$@\"\n", c.Path, strings.Join(c.Args, " ")), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return script
 }

@@ -85,7 +85,7 @@ func (l *policyLab) compareWhy(q *admin.WhyQuery, wantOpen bool) {
 func (l *policyLab) connects(from, to int, port uint16, patience time.Duration) bool {
 	ctx, cancel := context.WithTimeout(l.Context(), patience)
 	defer cancel()
-	conn, err := l.clients[from].dial(ctx, "tcp", netip.AddrPortFrom(model.IPv4(to), port).String())
+	conn, err := l.clients[from].Dial(ctx, "tcp", netip.AddrPortFrom(model.IPv4(to), port).String())
 	if err == nil {
 		_ = conn.Close()
 	}

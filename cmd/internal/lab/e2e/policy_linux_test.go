@@ -3,10 +3,8 @@ package e2e_test
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -25,6 +23,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -49,7 +48,7 @@ type policyClient struct {
 	*internet.Home
 	address vl1.Address
 	owner   string
-	dir     string
+	node    zerotier.Node
 	tap     *frameTap
 }
 
@@ -64,7 +63,7 @@ const (
 func TestPolicyOnRealClients(t *testing.T) {
 	needsIdleMachine(t)
 	testenv.ZeroTier(t)
-	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	bin, inside := isolatedAsRoot(t, []string{"nft"}, nil)
 	if !inside {
 		return
 	}
@@ -72,7 +71,7 @@ func TestPolicyOnRealClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := newPolicyLab(t, binaries{dir})
+	l := newPolicyLab(t, bin)
 	addresses := l.addresses()
 	l.apply(0, namedCase(addresses, model.Sentence{From: []string{"pc0"}, To: []string{"pc1"}}))
 	var previous *model.Case
@@ -103,11 +102,11 @@ func TestPolicyOnRealClients(t *testing.T) {
 func TestPolicyChangesUnderTraffic(t *testing.T) {
 	needsIdleMachine(t)
 	testenv.ZeroTier(t)
-	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	bin, inside := isolatedAsRoot(t, []string{"nft"}, nil)
 	if !inside {
 		return
 	}
-	l := newPolicyLab(t, binaries{dir})
+	l := newPolicyLab(t, bin)
 	l.changeUnderTraffic(l.addresses())
 }
 
@@ -171,7 +170,7 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 		l.must(err)
 		_, err = home.Run(ctx, restoreTTL, "nft", "-f", "-")
 		l.must(err)
-		l.clients = append(l.clients, &policyClient{Home: home, dir: filepath.Join(dir, router.Name)})
+		l.clients = append(l.clients, &policyClient{Home: home, node: zerotier.Node{On: home.Machine, Dir: filepath.Join(dir, router.Name)}})
 	}
 	var running sync.WaitGroup
 	running.Go(func() { _ = world.Run(ctx) }) // without it, nothing arrives
@@ -181,7 +180,7 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 	l.rootctl, l.data = bin.rootctl(), data
 	_, err = server.Run(ctx, "", bin.rootctl(), "init", "--data-dir", data, "--name", "root", "--endpoint", server.IPv4().String()+":9993")
 	l.must(err)
-	l.startOn(server.Machine, bin.rootd(), "-data-dir", data)
+	procs.StartTest(t, server.Command(bin.rootd(), "-data-dir", data))
 	l.api = admin.NewClient((&procs.Member{DataDir: data}).Socket())
 	t.Cleanup(func() { l.api.Close() })
 	eventually(t, "the network exists", func() bool {
@@ -191,41 +190,45 @@ func newPolicyLab(t *testing.T, bin binaries) *policyLab {
 		}
 		return err == nil
 	})
-	l.startClients(filepath.Join(data, "planet"))
+	l.startClients()
 	return l
 }
 
-func (l *policyLab) startOn(m *internet.Machine, program string, args ...string) {
-	p, err := m.Start(io.Discard, program, args...)
-	l.must(err)
-	l.Cleanup(func() { p.Kill() })
-}
-
-func (l *policyLab) startClients(planetFile string) {
-	planet, err := os.ReadFile(planetFile)
-	l.must(err)
+func (l *policyLab) startClients() {
 	identities, err := os.ReadFile("../demo/identities.txt")
 	l.must(err)
-	zerotier := testenv.ZeroTier(l)
-	programs := []string{zerotier.One, zerotier.Other}
+	versions := testenv.ZeroTier(l)
+	programs := []string{versions.One, versions.Other}
 	for i, c := range l.clients {
-		secret := strings.Fields(string(identities))[i]
-		c.address, err = vl1.ParseAddress(secret[:10])
-		l.must(errors.Join(err, os.MkdirAll(filepath.Join(c.dir, "networks.d"), 0o700)))
-		for name, text := range map[string]string{
-			"identity.secret": secret, "planet": string(planet), "networks.d/" + l.id.String() + ".conf": "", "authtoken.secret": "lab",
-			"local.conf": `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "softwareUpdate": "disable"}}`,
-		} {
-			l.must(os.WriteFile(filepath.Join(c.dir, name), []byte(text), 0o600))
-		}
-		l.startOn(c.Machine, programs[i%2], "-U", c.dir)
-		l.listen(c)
-	}
-	for _, program := range programs {
-		version, err := exec.CommandContext(l.Context(), program, "-v").Output()
+		c.node.Program = programs[i%len(programs)]
+		home := zerotier.Home{Secret: strings.Fields(string(identities))[i], Joined: []string{l.id.String()}}
+		status := startNode(l.T, &c.node, l.data, home)
+		c.address, err = vl1.ParseAddress(status.Address)
 		l.must(err)
-		l.Logf("figure: three clients of version %s", strings.TrimSpace(string(version)))
+		l.listen(c)
+		if i < len(programs) {
+			l.Logf("figure: three clients of version %s", status.Version)
+		}
 	}
+}
+
+// startNode starts a zerotier-one with the planet in a directory, and waits until it answers. It runs until the test ends.
+func startNode(t *testing.T, n *zerotier.Node, planetDir string, home zerotier.Home) zerotier.Status {
+	t.Helper()
+	var err error
+	home.Planet, err = os.ReadFile(filepath.Join(planetDir, "planet"))
+	if err := cmp.Or(err, home.Write(n.Dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Start(nil); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.Process.Kill)
+	status, err := n.WaitReady(deadline(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return status
 }
 
 // listenedPorts are those at which each client accepts connections.
@@ -282,7 +285,8 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 	for _, client := range l.clients {
 		var has clientNetwork
 		eventually(l.T, client.Name+" has the policy", func() bool {
-			return client.network(l.Context(), l.id, &has) == nil && uint64(uint32(has.NetconfRevision)) == n.Revision
+			err := client.node.Call(l.Context(), http.MethodGet, "/network/"+l.id.String(), "", &has)
+			return err == nil && uint64(uint32(has.NetconfRevision)) == n.Revision
 		})
 		if client.tap == nil {
 			client.tap = openFrameTap(l.T, client.Machine, has.PortDeviceName, l.id.MAC(client.address))
@@ -294,28 +298,6 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 type clientNetwork struct {
 	NetconfRevision uint64 // the upper half is a digest of the routes
 	PortDeviceName  string
-}
-
-func (c *policyClient) dial(ctx context.Context, protocol, address string) (conn net.Conn, err error) {
-	err = c.Do(func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, protocol, address)
-		return err
-	})
-	return conn, err
-}
-
-func (c *policyClient) network(ctx context.Context, id vl2.NetworkID, answer *clientNetwork) error {
-	q, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://127.0.0.1:9993/network/"+id.String(), http.NoBody)
-	if err != nil {
-		return err
-	}
-	q.Header.Set("X-ZT1-Auth", "lab")
-	r, err := (&http.Transport{DialContext: c.dial, DisableKeepAlives: true}).RoundTrip(q)
-	if err != nil {
-		return err
-	}
-	defer r.Body.Close()
-	return json.NewDecoder(r.Body).Decode(answer)
 }
 
 // pairs calls f at once for all ordered pairs of clients.
@@ -377,9 +359,9 @@ func (l *policyLab) compareConnections(r *rand.Rand, c *model.Case) {
 		return func() {
 			ctx, cancel := context.WithTimeout(l.Context(), patience)
 			defer cancel()
-			conn, err := l.clients[from].dial(ctx, "tcp", target.String())
+			conn, err := l.clients[from].Dial(ctx, "tcp", target.String())
 			for want && errors.Is(err, syscall.EHOSTUNREACH) { // a client takes some seconds to join the multicast groups of its addresses
-				conn, err = l.clients[from].dial(ctx, "tcp", target.String())
+				conn, err = l.clients[from].Dial(ctx, "tcp", target.String())
 			}
 			if err == nil {
 				_ = conn.Close()

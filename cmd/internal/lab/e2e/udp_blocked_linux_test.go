@@ -5,15 +5,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"net/netip"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/cmd/internal/lab/rig"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -23,56 +21,31 @@ import (
 // Then a firewall blocks UDP between the other two. Packets between their peers must use TCP, and the status must name the port to open.
 func TestUDPBlocked(t *testing.T) {
 	t.Parallel()
-	if dir := os.Getenv(insideEnv); dir != "" {
-		binaries{dir}.udpBlocked(t)
-		return
+	if b, inside := isolated(t, nil, nil); inside {
+		b.udpBlocked(t)
 	}
-	inNamespace(t, []string{"ip", "nsenter"}, "../../../rootd", "../../../rootctl")
 }
 
-// separate gives a member a network namespace, with the address 10.92.0.n on a shared bridge. It returns the prefix that runs a command
-// in that namespace.
-func separate(t *testing.T, m *procs.Member, n int) (enter string) {
+// separate gives a member a machine of its own, vN at 10.92.0.N.
+func separate(t *testing.T, m *procs.Member, n int) *internet.Machine {
 	t.Helper()
-	holder := exec.CommandContext(t.Context(), "sleep", "600")
-	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if err := holder.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = holder.Process.Kill()
-		_ = holder.Wait()
-	})
-	pid := holder.Process.Pid
-	enter = fmt.Sprintf("nsenter --net=/proc/%d/ns/net ", pid)
-	run(t, fmt.Sprintf("ip link add v%d type veth peer name eth0 netns %d", n, pid))
-	run(t, fmt.Sprintf("ip link set v%d master br0 up", n))
-	run(t, enter+fmt.Sprintf("ip addr add 10.92.0.%d/24 dev eth0", n))
-	run(t, enter+"ip link set lo up")
-	run(t, enter+"ip link set eth0 up")
-	run(t, enter+"ip rule add pref 100 lookup local") // so that the firewall rules come first
-	run(t, enter+"ip rule del pref 0")
-	script := filepath.Join(t.TempDir(), "rootd")
-	if err := os.WriteFile(script, []byte("#!/bin/sh\nexec "+enter+m.Binary+" \"$@\"\n"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	at := netip.AddrFrom4([4]byte{10, 92, 0, byte(n)})
-	m.Binary, m.UDP, m.HTTP, m.Cluster = script, netip.AddrPortFrom(at, 9993), netip.AddrPortFrom(at, 9994), netip.AddrPortFrom(at, 9995)
-	return enter
+	machine, at := newMachine(t, fmt.Sprint("v", n)), netip.AddrFrom4([4]byte{10, 92, 0, byte(n)})
+	plug(t, machine, at.String())
+	ipOn(t, machine, "rule add pref 100 lookup local", "rule del pref 0") // so that the firewall rules come first
+	m.Binary = programOn(t, machine, m.Binary)
+	m.UDP, m.HTTP, m.Cluster = netip.AddrPortFrom(at, 9993), netip.AddrPortFrom(at, 9994), netip.AddrPortFrom(at, 9995)
+	return machine
 }
 
 func (b binaries) udpBlocked(t *testing.T) {
-	run(t, "ip "+addBridge("br0"))
-	run(t, "ip addr add 10.92.0.254/24 dev br0")
-	run(t, "ip link set br0 up")
-	run(t, "ip link set lo up")
+	addHub(t, "10.92.0.254")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	f := &fleet{rig.New(t, b.rootd())}
-	var enter []string
+	var machines []*internet.Machine
 	for i, name := range []string{"fra1", "ams1", "lon1"} {
 		m := procs.MemberTest(t, b.rootd(), "-name", name)
-		enter = append(enter, separate(t, m, i+1))
+		machines = append(machines, separate(t, m, i+1))
 		if i > 0 {
 			made, err := f.Admin(0).CreateToken(ctx, admin.TokenRequest{Note: name})
 			if err != nil {
@@ -119,8 +92,8 @@ func (b binaries) udpBlocked(t *testing.T) {
 		eventually(t, want, func() bool { return strings.Contains(f.metrics(i), want) })
 	}
 
-	run(t, enter[0]+"ip rule add pref 1 iif eth0 from 10.92.0.2 ipproto udp blackhole")
-	run(t, enter[1]+"ip rule add pref 1 iif eth0 from 10.92.0.1 ipproto udp blackhole")
+	ipOn(t, machines[0], "rule add pref 1 iif eth0 from 10.92.0.2 ipproto udp blackhole")
+	ipOn(t, machines[1], "rule add pref 1 iif eth0 from 10.92.0.1 ipproto udp blackhole")
 	recovers("the block began")
 	for i, want := range []string{
 		"UDP between fra1 and ams1 is blocked; relays use TCP. Open UDP port 9995 on fra1 and ams1",
@@ -134,8 +107,8 @@ func (b binaries) udpBlocked(t *testing.T) {
 	f.waitHealthy(2)
 	f.WaitMembers("fra1 up voter", "ams1 up voter", "lon1 up voter")
 
-	run(t, enter[0]+"ip rule del pref 1")
-	run(t, enter[1]+"ip rule del pref 1")
+	ipOn(t, machines[0], "rule del pref 1")
+	ipOn(t, machines[1], "rule del pref 1")
 	began := time.Now()
 	f.waitHealthy(0)
 	t.Logf("figure: no problem is reported %v after the block has ended", time.Since(began).Round(100*time.Millisecond))

@@ -11,13 +11,13 @@ import (
 
 // webHost is a server with rootd and nginx.
 type webHost struct {
-	*host
+	*container
 	rootd, nginx *procs.Process
 }
 
 func newWebHost(t *testing.T, bin binaries, name string, n int) *webHost {
 	t.Helper()
-	h := &webHost{host: newHost(t, name, n)}
+	h := &webHost{container: newHost(t, name, n)}
 	h.env = []string{"PATH=" + bin.dir + ":" + os.Getenv("PATH"), "SSL_CERT_FILE=/run/site.pem"}
 	h.configure("return 404;")
 	return h
@@ -36,13 +36,13 @@ func (h *webHost) configure(pages string) {
 func (h *webHost) startNginx() {
 	h.t.Helper()
 	h.sh("mkdir -p /var/lib/nginx")
-	h.nginx = h.start("nginx -e stderr -p . -c nginx.conf")
-	h.await("the site", "curl -sk https://"+h.address)
+	h.nginx = h.spawn("nginx -e stderr -p . -c nginx.conf")
+	h.await("the site", "curl -sk https://"+h.ip)
 }
 
 func (h *webHost) startRootd() {
 	h.t.Helper()
-	h.rootd = h.start("rootd -data-dir /var/lib/rootd -pages-proxy 127.0.0.1:9998")
+	h.rootd = h.spawn("rootd -data-dir /var/lib/rootd -pages-proxy 127.0.0.1:9998")
 	h.await("ready", "rootctl status")
 }
 
@@ -57,11 +57,12 @@ func (h *webHost) stop(all ...*procs.Process) {
 
 func TestBesideNginx(t *testing.T) {
 	t.Parallel()
-	dir, inside := isolated(t, []string{"nginx"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	bin, inside := isolatedAsRoot(t, []string{"nginx"}, nil)
 	if !inside {
 		return
 	}
-	bin, devices := binaries{dir}, 0
+	addHub(t, hub)
+	devices := 0
 	certificate, key := selfSigned(t, siteName)
 	for file, text := range map[string]string{"site.pem": certificate, "site.key": key, "names": "203.0.113.2 " + siteName + "\n"} {
 		if err := os.WriteFile("/run/"+file, []byte(text), 0o600); err != nil {
@@ -74,7 +75,7 @@ func TestBesideNginx(t *testing.T) {
 		devices++
 		d := newDevice(t, bin, fmt.Sprint("device", devices), 10+devices)
 		d.env = append(d.env, "CURL_CA_BUNDLE=/run/site.pem")
-		d.says("the site", "curl -sk https://"+h.address)
+		d.says("the site", "curl -sk https://"+h.ip)
 		h.says(link, "rootctl network invite home >invitation; cat invitation")
 		d.accept(h.sh("cat invitation"))
 		h.says(`portal +served`, "rootctl status")
@@ -82,12 +83,12 @@ func TestBesideNginx(t *testing.T) {
 	}
 	reboots := func(h *webHost, first string) {
 		t.Helper()
-		bothWork(h, first, h.address+":8443/i/")
+		bothWork(h, first, h.ip+":8443/i/")
 		for order, starts := range map[string][]func(){"rootd": {h.startRootd, h.startNginx}, "nginx": {h.startNginx, h.startRootd}} {
 			h.stop(h.rootd, h.nginx)
 			starts[0]()
 			starts[1]()
-			bothWork(h, first+", then a boot that begins with "+order, h.address+":8443/i/")
+			bothWork(h, first+", then a boot that begins with "+order, h.ip+":8443/i/")
 		}
 	}
 
@@ -103,7 +104,7 @@ func TestBesideNginx(t *testing.T) {
 	h = newWebHost(t, bin, "ams1", 2)
 	h.sh("rootctl init --start=false")
 	h.startRootd()
-	h.says("https://"+h.address+"/i/", "rootctl network create home; rootctl network invite home")
+	h.says("https://"+h.ip+"/i/", "rootctl network create home; rootctl network invite home")
 	h.stop(h.rootd)
 	h.startNginx()
 	h.startRootd()
@@ -115,7 +116,7 @@ func TestBesideNginx(t *testing.T) {
 	h.says(`NOT SERVED(?s:.*)status 404`, "rootctl status")
 	h.says(`PROBLEM: .*status 404.*\[portal-unreached\]`, "rootctl doctor")
 	h.says("exit 1", "rootctl pages status || echo exit $?")
-	h.says(h.address+":8443/i/", "rootctl network invite home")
+	h.says(h.ip+":8443/i/", "rootctl network invite home")
 
 	h.configure(blocksOf(t, "docs/portal.md", "## Behind a reverse proxy", "nginx")[0])
 	h.stop(h.nginx)
@@ -130,15 +131,16 @@ func TestBesideNginx(t *testing.T) {
 // A web server on one address or one family gets the whole port, because it may add the others later.
 func TestWebServerHasAPartOfThePort(t *testing.T) {
 	t.Parallel()
-	dir, inside := isolated(t, []string{"nginx"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
+	bin, inside := isolatedAsRoot(t, []string{"nginx"}, nil)
 	if !inside {
 		return
 	}
+	addHub(t, hub)
 	for i, listen := range []string{"0.0.0.0:443", "[::]:443", "127.0.0.1:443", "0.0.0.0:443 reuseport"} {
-		h := newWebHost(t, binaries{dir}, fmt.Sprint("web", i), 1+i)
+		h := newWebHost(t, bin, fmt.Sprint("web", i), 1+i)
 		h.write("nginx.conf", "daemon off; pid nginx.pid; events {} http { access_log off; server { listen "+listen+"; return 200 site; } }")
 		h.sh("mkdir -p /var/lib/nginx")
-		h.nginx = h.start("nginx -e stderr -p . -c nginx.conf")
+		h.nginx = h.spawn("nginx -e stderr -p . -c nginx.conf")
 		h.await("site", "curl -s 127.0.0.1:443 || curl -s [::1]:443")
 		h.startRootd()
 		h.says(`tcp +0.0.0.0:8443, \[::\]:8443; port 443 is left to nginx`, "rootctl status")

@@ -21,6 +21,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -43,10 +44,9 @@ type whyLab struct {
 
 type whyClient struct {
 	*internet.Home
-	program, dir  string
+	zerotier.Node
 	name, address string
 	ip            string
-	process       *procs.Process
 }
 
 func (l *whyLab) must(err error) {
@@ -76,7 +76,7 @@ func newWhyLab(t *testing.T, bin, first binaries, programs ...string) *whyLab {
 		home, err := internet.AddHome(t.Context(), site(name, 30*float64(i%2)), internet.Ordinary, true, false)
 		l.must(err)
 		ip := fmt.Sprint("10.99.0.", 10+i)
-		l.clients = append(l.clients, &whyClient{Home: home, program: program, dir: filepath.Join(l.dir, name), ip: ip})
+		l.clients = append(l.clients, l.newClient(home, program, ip))
 	}
 	var running sync.WaitGroup
 	running.Go(func() { _ = l.internet.Run(t.Context()) })
@@ -86,6 +86,10 @@ func newWhyLab(t *testing.T, bin, first binaries, programs ...string) *whyLab {
 	}
 	l.await("both followers vote", func() bool { return strings.Count(l.ctl("member", "list"), " voter") == len(l.members)-1 })
 	return l
+}
+
+func (l *whyLab) newClient(home *internet.Home, program, ip string) *whyClient {
+	return &whyClient{Home: home, Node: zerotier.Node{On: home.Machine, Program: program, Dir: filepath.Join(l.dir, home.Name)}, ip: ip}
 }
 
 func (l *whyLab) programsOf(member int) binaries {
@@ -213,23 +217,14 @@ func (l *whyLab) filter(m *internet.Machine, hook, rule string) (undo func()) {
 // startClient starts a client with a planet, and has it join the network.
 func (l *whyLab) startClient(c *whyClient, planetDir string) {
 	l.Helper()
-	const settings = `{"settings": {"allowTcpFallbackRelay": false, "portMappingEnabled": false}}`
-	l.sh(c.Machine, fmt.Sprintf("mkdir -p %[1]s; cp %[2]s/planet %[1]s; echo '%[3]s' > %[1]s/local.conf", c.dir, planetDir, settings))
-	c.process = l.start(c.Machine, c.program, "-U", c.dir)
-	l.await("the client starts", func() bool {
-		info, err := c.Run(l.Context(), "", c.program, "-q", "-D"+c.dir, "info")
-		if words := strings.Fields(string(info)); err == nil && len(words) > 3 {
-			c.address, c.name = words[2], cmp.Or(c.name, "v"+words[3])
-		}
-		return c.address != ""
-	})
+	status := startNode(l.T, &c.Node, planetDir, zerotier.Home{})
+	c.address, c.name = status.Address, cmp.Or(c.name, "v"+status.Version)
 	l.cli(c, "join "+l.network)
 }
 
 func (l *whyLab) restart(c *whyClient) {
 	l.Helper()
-	c.process.Kill()
-	c.address = "" // startClient waits until the client has reported it
+	c.Process.Kill()
 	l.startClient(c, filepath.Join(l.dir, "m1"))
 }
 
@@ -255,7 +250,9 @@ func (l *whyLab) admit(i int) {
 
 func (l *whyLab) cli(c *whyClient, command string) string {
 	l.Helper()
-	return l.sh(c.Machine, fmt.Sprintf("%s -q -D%s %s", c.program, c.dir, command))
+	output, err := c.CLI(l.Context(), strings.Fields(command)...)
+	l.must(err)
+	return output
 }
 
 // listen accepts TCP connections until stop is called, or the test ends.
@@ -296,13 +293,11 @@ func (l *whyLab) works(c connection) bool {
 	}
 	ctx, cancel := context.WithTimeout(l.Context(), 1500*time.Millisecond)
 	defer cancel()
-	return c.from.Do(func() error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(c.ip, port))
-		if err == nil {
-			_ = conn.Close()
-		}
-		return err
-	}) == nil
+	conn, err := c.from.Dial(ctx, "tcp", net.JoinHostPort(c.ip, port))
+	if err == nil {
+		_ = conn.Close()
+	}
+	return err == nil
 }
 
 // whyAt runs the command, and checks its exit code and its time.
@@ -370,6 +365,5 @@ func (l *whyLab) broken(c connection, cause, text string) {
 func buildForWhy(t *testing.T) (bin binaries, inside bool) {
 	t.Helper()
 	testenv.ZeroTier(t)
-	dir, inside := isolated(t, []string{"nft"}, func() string { return procs.Build(t, "../../../rootd", "../../../rootctl") })
-	return binaries{dir}, inside
+	return isolatedAsRoot(t, []string{"nft"}, nil)
 }

@@ -179,7 +179,7 @@ func (s *whyStage) allIsWell() {
 
 // hasCheckRules reports whether the stored rules of a client are longer than those of a new network.
 func (s *whyStage) hasCheckRules(c *whyClient) bool {
-	stored, err := os.ReadFile(filepath.Join(c.dir, "networks.d", s.network+".conf"))
+	stored, err := os.ReadFile(filepath.Join(c.Dir, "networks.d", s.network+".conf"))
 	_, rules, _ := strings.Cut(string(stored), "\nR=")
 	rules, _, _ = strings.Cut(rules, "\n")
 	return err != nil || len(rules) == 0 || len(rules) > 40
@@ -213,7 +213,7 @@ func (s *whyStage) anotherPlanet() {
 	s.well(connection{s.stranger, "dns", "10.99.0.53", "icmp"})
 	s.await("the device has settled at a member", func() bool { return s.why(ping).Cause != admin.CauseUnknown })
 	s.broken(ping, admin.CausePlanet, s.stranger.address+" has another planet, and frames")
-	s.stranger.process.Kill()
+	s.stranger.Process.Kill()
 	s.ctl("network", "service", "remove", "home", "dns", "--yes")
 	s.ctl("upstream", "off", "--yes")
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	_ "embed"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/netip"
@@ -18,6 +16,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/transport/vl1"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
@@ -162,14 +161,10 @@ func (l *lab) authorize(ctx context.Context, d *device, verb string) error {
 
 // installClient writes the home directory of a client.
 func (l *lab) installClient(d *device) error {
-	settings := map[string]any{"portMappingEnabled": false, "softwareUpdate": "disable", "allowTcpFallbackRelay": d.Relay != ""}
+	settings := map[string]any{"allowTcpFallbackRelay": d.Relay != ""}
 	if d.Relay != "" {
 		settings["tcpFallbackRelay"] = fmt.Sprintf("%v/%d", l.member(d.Relay).site.IPv4(), relayPort)
 		settings["forceTcpRelay"] = d.OnlyTCP
-	}
-	config, err := json.Marshal(map[string]any{"settings": settings})
-	if err != nil {
-		return err
 	}
 	planet, err := os.ReadFile(l.planetFile(d.State.Roots[0]))
 	if err != nil {
@@ -178,19 +173,16 @@ func (l *lab) installClient(d *device) error {
 	if d.log, err = os.Create(d.dir + ".log"); err != nil {
 		return err
 	}
-	return errors.Join(
-		os.MkdirAll(filepath.Join(d.dir, "networks.d"), 0o700),
-		os.WriteFile(filepath.Join(d.dir, "networks.d", l.networks[d.State.Controller]+".conf"), nil, 0o600),
-		os.WriteFile(filepath.Join(d.dir, "identity.secret"), []byte(d.secret), 0o600),
-		os.WriteFile(filepath.Join(d.dir, "planet"), planet, 0o600),
-		os.WriteFile(filepath.Join(d.dir, "local.conf"), config, 0o600))
+	return zerotier.Home{Planet: planet, Secret: d.secret, Joined: []string{l.networks[d.State.Controller]}, Settings: settings}.Write(d.dir)
 }
 
 func (l *lab) startClient(d *device) (err error) {
 	if d.program == "" {
 		d.process, err = d.home.Start(d.log, fmt.Sprintf("/proc/%d/exe", os.Getpid()), "-model", d.dir)
 	} else {
-		d.process, err = d.home.Start(d.log, d.program, "-U", d.dir)
+		node := zerotier.Node{On: d.home.Machine, Program: d.program, Dir: d.dir}
+		err = node.Start(d.log)
+		d.process = node.Process
 	}
 	return err
 }

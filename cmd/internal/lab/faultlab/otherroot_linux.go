@@ -1,13 +1,10 @@
 package main
 
 import (
-	"encoding/json"
-	"errors"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strings"
 
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -29,33 +26,17 @@ func (l *lab) startOtherRoot() error {
 		Roots: []vl1.Root{{Identity: id.Identity, Endpoints: []netip.AddrPort{netip.AddrPortFrom(m.endpoint, clientPort)}}},
 	}
 	planet.Sign(key)
-	network := id.Address.String() + "000001"
-	l.networks[m.Cluster] = network
-	type object = map[string]any
-	documents := map[string]object{
-		"local.conf": {"settings": object{"portMappingEnabled": false, "allowTcpFallbackRelay": false, "softwareUpdate": "disable"}},
-		"controller.d/network/" + network + ".json": {
-			"objtype": "network", "id": network, "nwid": network, "name": networkName, "private": true, "multicastLimit": 32,
-			"routes": []object{{"target": subnet}}, "rules": []object{{"type": "ACTION_ACCEPT"}},
-		},
-	}
+	network := zerotier.Network{ID: id.Address.String() + "000001", Name: networkName, Subnet: subnet, Members: map[vl1.Address]netip.Addr{}}
+	l.networks[m.Cluster] = network.ID
 	for _, d := range l.devices {
-		documents["controller.d/network/"+network+"/member/"+d.address.String()+".json"] = object{
-			"objtype": "member", "id": d.address, "nwid": network, "authorized": true, "ipAssignments": []netip.Addr{d.ip},
-		}
+		network.Members[d.address] = d.ip
 	}
-	files := map[string][]byte{"identity.secret": []byte(secret), "planet": planet.AppendBinary(nil)}
-	for name, document := range documents {
-		if files[name], err = json.Marshal(document); err != nil {
-			return err
-		}
+	home := zerotier.Home{Planet: planet.AppendBinary(nil), Secret: secret, Controls: []zerotier.Network{network}}
+	if err := home.Write(m.dir); err != nil {
+		return err
 	}
-	for name, data := range files {
-		path := filepath.Join(m.dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
-			return err
-		}
-	}
-	m.process, err = m.machine.Start(m.log, l.otherRoot, "-U", m.dir)
+	node := zerotier.Node{On: m.machine, Program: l.otherRoot, Dir: m.dir}
+	err = node.Start(m.log)
+	m.process = node.Process
 	return err
 }

@@ -77,7 +77,7 @@ func (h *Home) Move(ctx context.Context) error {
 
 // connect joins the interface "lan" of a router to an interface of a machine.
 func connect(ctx context.Context, router, machine *Machine, name string) error {
-	if err := router.IP(ctx, fmt.Sprintf("link add lan up type veth peer name %s netns %s", name, machine.path())); err != nil {
+	if err := router.IP(ctx, fmt.Sprintf("link add lan up type veth peer name %s netns %s", name, machine.Path())); err != nil {
 		return err
 	}
 	return machine.IP(ctx, "link set "+name+" up")

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -34,9 +35,17 @@ func Isolate(cmd *exec.Cmd) {
 	cmd.SysProcAttr = attr
 }
 
-// Enter makes /proc show only the caller and its descendants.
+// RunIsolated runs a command as [Isolate] describes, and waits for its end.
+func RunIsolated(cmd *exec.Cmd) error {
+	Isolate(cmd)
+	runtime.LockOSThread() // the kernel ends the command with the thread that has started it
+	defer runtime.UnlockOSThread()
+	return cmd.Run()
+}
+
+// Enter makes /proc show only the processes of the command. The caller must be the command, or its first child.
 func Enter() error {
-	if os.Getpid() != 1 {
+	if os.Getpid() > 2 {
 		return errors.New("this process does not have its own namespaces")
 	}
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
@@ -52,6 +61,23 @@ func Enter() error {
 type Machine struct {
 	Name      string
 	namespace *os.File
+
+	holder *procs.Process // keeps the other namespaces of a container; nil: it has none
+	enter  []string       // the flags of nsenter for these
+}
+
+// Here returns the machine that this process runs on.
+func Here(name string) (*Machine, error) {
+	namespace, err := os.Open("/proc/self/ns/net")
+	return &Machine{Name: name, namespace: namespace}, err
+}
+
+// Close gives up the namespaces. They end with their last process and socket.
+func (m *Machine) Close() {
+	_ = m.namespace.Close() // fails only the second time
+	if m.holder != nil {
+		m.holder.Kill()
+	}
 }
 
 // NewMachine returns a machine that has only its loopback interface.
@@ -85,7 +111,9 @@ func onOwnThread(f func() error) error {
 			result <- onOwnThread(f)
 			return
 		}
-		result <- f()
+		err := errors.New("the function has ended its goroutine") // as t.Fatal does
+		defer func() { result <- err }()
+		err = f()
 	}()
 	return <-result
 }
@@ -100,8 +128,8 @@ func (m *Machine) Do(f func() error) error {
 	})
 }
 
-// path returns a name by which other processes open the namespace.
-func (m *Machine) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.namespace.Fd()) }
+// Path returns a name by which other processes open the network namespace. ip(8) takes it after "netns".
+func (m *Machine) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.namespace.Fd()) }
 
 // Run runs a program on the machine, and returns its standard output.
 func (m *Machine) Run(ctx context.Context, input, program string, args ...string) ([]byte, error) {
@@ -116,17 +144,23 @@ func (m *Machine) Run(ctx context.Context, input, program string, args ...string
 	return stdout.Bytes(), nil
 }
 
-// Get fetches a URL from the machine. The host must be an IP address. It waits for two seconds at most.
+// Dial connects from the machine. The host must be an IP address.
+func (m *Machine) Dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
+	err = m.Do(func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, network, address)
+		return err
+	})
+	return conn, err
+}
+
+// Transport makes HTTP requests from the machine, each on its own connection.
+func (m *Machine) Transport() *http.Transport {
+	return &http.Transport{DialContext: m.Dial, DisableKeepAlives: true, DisableCompression: true}
+}
+
+// Get fetches a URL from the machine. It waits for two seconds at most.
 func (m *Machine) Get(ctx context.Context, url string) ([]byte, error) {
-	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = m.Do(func() (err error) {
-			conn, err = new(net.Dialer).DialContext(ctx, network, address)
-			return err
-		})
-		return conn, err
-	}
-	transport := &http.Transport{DialContext: dial, DisableKeepAlives: true, DisableCompression: true}
-	client := http.Client{Timeout: 2 * time.Second, Transport: transport}
+	client := http.Client{Timeout: 2 * time.Second, Transport: m.Transport()}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, err
@@ -153,9 +187,16 @@ func (m *Machine) Sysctl(name string, value int) error {
 	return m.Do(func() error { return os.WriteFile("/proc/sys/net/"+name, []byte(strconv.Itoa(value)), 0o600) })
 }
 
-// Start starts a program on the machine.
+// Command returns a command that runs a program on the machine.
+func (m *Machine) Command(program string, args ...string) procs.Command {
+	return procs.Command{Path: "nsenter", Args: slices.Concat(m.enter, []string{"--net=" + m.Path(), program}, args)}
+}
+
+// Start starts a program on the machine. log may be nil.
 func (m *Machine) Start(log io.Writer, program string, args ...string) (*procs.Process, error) {
-	return procs.Start(procs.Command{Path: "nsenter", Args: append([]string{"--net=" + m.path(), program}, args...), Tee: log})
+	c := m.Command(program, args...)
+	c.Tee = log
+	return procs.Start(c)
 }
 
 // Signal sends a signal to all processes of the machine. After an upgrade, rootd is more than the process that was started.

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
@@ -33,14 +34,14 @@ func (l *lab) compareAPIs(ctx context.Context, root, reference *node) error {
 			return err
 		}
 		theirs, err := reference.store(ctx, sent)
-		if errors.Is(err, errRefused) {
+		if errors.Is(err, zerotier.ErrRefused) {
 			continue // there is nothing to compare with
 		} else if err != nil {
 			return err
 		}
 		cases = append(cases, damagedCase{sent, theirs})
 		switch ours, err := root.store(ctx, sent); {
-		case errors.Is(err, errRefused):
+		case errors.Is(err, zerotier.ErrRefused):
 			refused++
 		case err != nil:
 			return err
@@ -56,7 +57,7 @@ func (l *lab) compareAPIs(ctx context.Context, root, reference *node) error {
 
 func (n *node) store(ctx context.Context, list json.RawMessage) ([]vl2.Rule, error) {
 	var stored struct{ Rules []vl2.Rule }
-	err := n.call(ctx, http.MethodPost, "/controller/network/"+n.Address+"000001", `{"rules": `+string(list)+"}", &stored)
+	err := n.Call(ctx, http.MethodPost, "/controller/network/"+n.Address+"000001", `{"rules": `+string(list)+"}", &stored)
 	return stored.Rules, err
 }
 

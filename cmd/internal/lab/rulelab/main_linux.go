@@ -15,9 +15,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -27,6 +25,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
+	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -35,7 +36,8 @@ type lab struct {
 	bin, dir, record string
 	cases, damaged   int
 	rand             *rand.Rand
-	processes        []*exec.Cmd
+	machine          *internet.Machine
+	processes        []*procs.Process
 }
 
 func main() {
@@ -59,20 +61,28 @@ func main() {
 	}
 }
 
-const isolatedVariable = "RULELAB_ISOLATED"
+const (
+	isolatedVariable = "RULELAB_ISOLATED"
+	patience         = 2 * time.Minute
+)
 
-// isolate runs this program again in a new network namespace, because clients try to reach ZeroTier's public roots.
+// isolate runs this program again in new namespaces, because clients try to reach ZeroTier's public roots.
 func isolate(ctx context.Context) error {
 	c := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
 	c.Env, c.Stdout, c.Stderr = append(os.Environ(), isolatedVariable+"=1"), os.Stdout, os.Stderr
-	c.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
-	return c.Run()
+	return internet.RunIsolated(c)
 }
 
 func (l *lab) run(ctx context.Context) (err error) {
 	if flag.NArg() == 0 {
 		return errors.New("name at least one zerotier-one binary")
+	}
+	if err := internet.Enter(); err != nil {
+		return err
+	}
+	if l.machine, err = internet.Here("rulelab"); err != nil {
+		return err
 	}
 	if l.dir, err = os.MkdirTemp("", "rulelab"); err != nil {
 		return err
@@ -94,9 +104,8 @@ func (l *lab) run(ctx context.Context) (err error) {
 }
 
 func (l *lab) close() {
-	for _, c := range l.processes {
-		_ = c.Process.Kill() // it may have ended
-		_ = c.Wait()
+	for _, p := range l.processes {
+		p.Kill()
 	}
 	_ = os.RemoveAll(l.dir)
 }
@@ -117,65 +126,43 @@ func (l *lab) startRoot(ctx context.Context) (*node, error) {
 	if err := l.ctl(ctx, nil, "init", "--name", "lab", "--endpoint", "10.60.0.1:9993"); err != nil {
 		return nil, err
 	}
-	home := filepath.Join(l.dir, "root")
-	return l.start(ctx, home, 9993, filepath.Join(l.bin, "rootd"), "-data-dir", home, "-http-listen", "off", "-cluster-listen", "off")
+	root := zerotier.Node{On: l.machine, Program: filepath.Join(l.bin, "rootd"), Dir: filepath.Join(l.dir, "root")} // it has the same API
+	var err error
+	root.Process, err = l.machine.Start(nil, root.Program, "-data-dir", root.Dir, "-http-listen", "off", "-cluster-listen", "off")
+	if err != nil {
+		return nil, err
+	}
+	return l.await(ctx, root)
 }
 
 func (l *lab) startClient(ctx context.Context, binary string, port int) (*node, error) {
-	const settings = `{"settings": {"portMappingEnabled": false, "allowTcpFallbackRelay": false, "allowSecondaryPort": false}}`
-	home := filepath.Join(l.dir, strconv.Itoa(port))
+	client := zerotier.Node{On: l.machine, Program: binary, Dir: filepath.Join(l.dir, strconv.Itoa(port)), Port: port}
 	planet, err := os.ReadFile(filepath.Join(l.dir, "root", "planet"))
-	err = errors.Join(err, os.Mkdir(home, 0o700), os.WriteFile(filepath.Join(home, "planet"), planet, 0o600),
-		os.WriteFile(filepath.Join(home, "local.conf"), []byte(settings), 0o600))
 	if err != nil {
 		return nil, err
 	}
-	return l.start(ctx, home, port, binary, "-U", "-p"+strconv.Itoa(port), home)
+	home := zerotier.Home{Planet: planet, Settings: map[string]any{"allowSecondaryPort": false}}
+	if err := home.Write(client.Dir); err != nil {
+		return nil, err
+	}
+	if err := client.Start(nil); err != nil {
+		return nil, err
+	}
+	return l.await(ctx, client)
 }
 
-// node is the HTTP API of a client or of the root.
+// node is a client or the root.
 type node struct {
-	Address, Version string
-	url, token       string
+	zerotier.Node
+	zerotier.Status
 }
 
-func (l *lab) start(ctx context.Context, home string, port int, binary string, args ...string) (*node, error) {
-	c := exec.Command(binary, args...)
-	if err := c.Start(); err != nil {
-		return nil, err
-	}
-	l.processes = append(l.processes, c)
-	n := &node{url: "http://127.0.0.1:" + strconv.Itoa(port)}
-	return n, retry(ctx, "start "+binary, func() error {
-		token, err := os.ReadFile(filepath.Join(home, "authtoken.secret"))
-		n.token = strings.TrimSpace(string(token))
-		return cmp.Or(err, n.call(ctx, http.MethodGet, "/status", "", n))
-	})
-}
-
-// errRefused is wrapped when an API answers with an error.
-var errRefused = errors.New("refused")
-
-func (n *node) call(ctx context.Context, method, path, body string, answer any) error {
-	q, err := http.NewRequestWithContext(ctx, method, n.url+path, strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	q.Header.Set("X-ZT1-Auth", n.token)
-	q.Close = true // a client has only a few threads for connections
-	r, err := http.DefaultClient.Do(q)
-	if err != nil {
-		return err
-	}
-	defer r.Body.Close()
-	b, err := io.ReadAll(r.Body)
-	if r.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: %w: %s", method, path, errRefused, b)
-	}
-	if err != nil || answer == nil {
-		return err
-	}
-	return json.Unmarshal(b, answer)
+func (l *lab) await(ctx context.Context, started zerotier.Node) (*node, error) {
+	l.processes = append(l.processes, started.Process)
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	status, err := started.WaitReady(ctx)
+	return &node{started, status}, err
 }
 
 // ctl runs rootctl, and decodes its output unless answer is nil.
@@ -194,7 +181,7 @@ func (l *lab) ctl(ctx context.Context, answer any, args ...string) error {
 }
 
 func retry(ctx context.Context, what string, try func() error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	if !wait.Until(ctx, 200*time.Millisecond, func() bool { err = try(); return err == nil }) {
 		return fmt.Errorf("%s: %w", what, cmp.Or(err, ctx.Err()))

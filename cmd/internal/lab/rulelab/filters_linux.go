@@ -125,7 +125,7 @@ func (l *lab) prepare(ctx context.Context, t *trial) error {
 }
 
 func (t *trial) callBoth(ctx context.Context, method string) error {
-	return errors.Join(t.pair[0].call(ctx, method, "/network/"+t.network, "{}", nil), t.pair[1].call(ctx, method, "/network/"+t.network, "{}", nil))
+	return errors.Join(t.pair[0].Call(ctx, method, "/network/"+t.network, "{}", nil), t.pair[1].Call(ctx, method, "/network/"+t.network, "{}", nil))
 }
 
 // observe sends the frames of a case before and after the sender has got the tags of the receiver.
@@ -133,7 +133,7 @@ func (t *trial) observe(ctx context.Context) (err error) {
 	for side, client := range t.pair {
 		err := retry(ctx, "join", func() error {
 			var n struct{ Status, PortDeviceName string }
-			if err := client.call(ctx, http.MethodGet, "/network/"+t.network, "", &n); err != nil || n.Status != "OK" {
+			if err := client.Call(ctx, http.MethodGet, "/network/"+t.network, "", &n); err != nil || n.Status != "OK" {
 				return errors.Join(err, errors.New(n.Status))
 			}
 			return t.taps[side].open(n.PortDeviceName)
