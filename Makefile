@@ -248,6 +248,10 @@ bench-compare: build ## Measure this version and a commit in turns; fail if this
 bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
 	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
 
+.PHONY: bench-failover
+bench-failover: ## Compare a cluster of three with one member under the real mix, then kill a member [DEVICES=30000] [ONLY=idle]
+	@GO=$(GO) scripts/bench -mix 1m -members 3 -kill largest -clients $(or $(DEVICES),30000) -only $(or $(ONLY),network)
+
 .PHONY: bench-zerotier
 bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))

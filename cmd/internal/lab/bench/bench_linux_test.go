@@ -2,14 +2,17 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"math"
 	"net/netip"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -97,5 +100,27 @@ func TestReflectorCompiles(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), cc, "-O2", "-Wall", "-Werror", "-o", filepath.Join(t.TempDir(), "reflector"), "reflector/reflector.c").CombinedOutput()
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// TestMixAgainstACluster takes three minutes, because devices in a network repeat their requests each minute.
+func TestMixAgainstACluster(t *testing.T) {
+	if testing.Short() || runtime.NumCPU() < 2 {
+		t.Skip("starts a cluster, and needs two cores")
+	}
+	t.Cleanup(func() { _ = pin(-1) })
+	bin := procs.Build(t, "../../../rootd", "../../../rootctl")
+	args := strings.Fields("-mix 5s -only network -members 3 -clients 300 -kill leader -server-core -1 -json -bin " + bin)
+	var stdout, stderr bytes.Buffer
+	if err := command(t.Context(), args, &stdout, &stderr); err != nil {
+		t.Fatalf("%v\n%s", err, &stderr)
+	}
+	var results []mixResult
+	if err := json.Unmarshal(stdout.Bytes(), &results); err != nil || len(results) != 2 {
+		t.Fatalf("want one member and a cluster: %v\n%s", err, &stdout)
+	}
+	c := results[1].Cluster
+	if c.Subscriptions < 1 || c.LinkDatagrams == 0 || c.CPUToAlone == 0 || c.Recovery.Hit == 0 || c.Recovery.Most == nil {
+		t.Errorf("want subscriptions, datagrams between members, and a failover:\n%s", &stdout)
 	}
 }

@@ -256,6 +256,7 @@ func TestBadFlags(t *testing.T) {
 		{"-planet " + planet + " -source 127.0.0.1,::1", "mix IPv4 and IPv6"},
 		{"-planet " + planet + " -bulk 500", "-bulk 500"},
 		{"-planet " + planet + " -at kill", "is not TIME ACTION SHARE"},
+		{"-planet " + planet + " -join-every 1ms", "-join-every 1ms: 1s"},
 		{"-planet " + planet + " extra", `unexpected argument "extra"`},
 		{"-planet " + planet + " -identities /nowhere", "read identities"},
 	} {
