@@ -51,7 +51,8 @@ type crowdRun struct {
 
 func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.SecretIdentity) (err error) {
 	crowd := swarm.Crowd{Partners: m.partners, NATs: r.c.nats}
-	if crowd.Planet, err = r.planetOfAll(ctx); err != nil {
+	crowd.Planet, err = r.planetOfAll(ctx)
+	if err != nil {
 		return err
 	}
 	for _, public := range p.identities {
@@ -70,7 +71,8 @@ func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.Se
 	// A ramp of whole periods spreads what the devices repeat evenly over time.
 	crowd.Ramp = (time.Duration(len(p.identities)) * time.Second / startsPerSecond).Truncate(period) + period
 	run := crowdRun{mixRun: r}
-	if run.swarm, err = swarm.Start(ctx, crowd); err != nil {
+	run.swarm, err = swarm.Start(ctx, crowd)
+	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, run.swarm.Stop()) }()

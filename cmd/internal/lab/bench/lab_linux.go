@@ -56,9 +56,20 @@ type lab struct {
 	wires   *wires     // nil: over loopback
 }
 
-func (l *lab) listen() (err error) {
-	l.conn, err = listen()
-	return err
+// connect opens the socket of the load: at the far end of the wires, or here.
+func (l *lab) connect(ctx context.Context) (err error) {
+	open := func() (err error) {
+		l.conn, err = listen()
+		return err
+	}
+	if !l.c.wire {
+		return open()
+	}
+	l.wires, err = newWires(ctx, l.c)
+	if err != nil {
+		return err
+	}
+	return l.wires.far.Do(open)
 }
 
 // emptyLab returns a lab without servers and load.
@@ -75,12 +86,7 @@ func newLab(ctx context.Context, c *config, stderr io.Writer) (l *lab, err error
 	if l, err = emptyLab(c); err != nil {
 		return nil, err
 	}
-	if !c.wire {
-		err = l.listen()
-	} else if l.wires, err = newWires(ctx, c); err == nil {
-		err = l.wires.far.Do(l.listen)
-	}
-	if err != nil {
+	if err := l.connect(ctx); err != nil {
 		return nil, err
 	}
 	begun := l // l is nil after a return with an error

@@ -69,8 +69,9 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.DurationVar(&c.length, "length", time.Second, "duration of one run")
 	flags.IntVar(&c.clients, "clients", 20_000, "number of clients that send to the servers")
 	flags.IntVar(&c.peers, "peers", 100_000, "peers that rootd knows, the clients included")
-	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the receiver of every packet.\n"+
-		"With -mix, all members serve devices, share -server-core, and are compared with a single one. Needs rootctl beside rootd")
+	flags.IntVar(&c.members, "members", 1, "members of rootd's cluster; with more than one, the measured member looks up the\n"+
+		"receiver of every packet. With -mix, all members serve devices, share -server-core, and are compared with a single one.\n"+
+		"Needs rootctl beside rootd")
 	flags.StringVar(&c.file, "identities", "", "`file` of secret identities for the clients, one per line, for servers that check them")
 	flags.StringVar(&c.other, "other", "", "shell `command` of another root server to compare with, as in -other 'exec rival -p {port} {identity}'; {port} becomes\nits UDP port, {dir} a directory of its own, {identity} the file of the root's secret identity in it")
 	flags.Func("zerotier-one", "`program` to compare with, as root and as controller. Needs root; without -mix also -identities", func(path string) error {

@@ -61,7 +61,8 @@ func newWires(ctx context.Context, c *config) (*wires, error) {
 		return nil, err
 	}
 	w := &wires{generator: g, cores: c.cores}
-	if w.far, err = internet.NewMachine(ctx, "the load"); err != nil {
+	w.far, err = internet.NewMachine(ctx, "the load")
+	if err != nil {
 		return nil, err
 	}
 	return w, errors.Join(w.far.Do(w.prepare), ip("link set lo up"))

@@ -19,12 +19,14 @@ func TestSubscribes(t *testing.T) {
 		t.Fatal(err)
 	}
 	network := uint64(b.root.Address)<<24 | 1
-	if b.c, err = client.New(client.Options{
+	b.c, err = client.New(client.Options{
 		Family: b.c.Family(), Identity: id, Planet: b.c.Planet(), Sockets: [2]int{1, 0}, Networks: []uint64{network}, Subscribes: true,
-	}); err != nil {
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if b.key, err = b.root.Agree(&id.Key); err != nil {
+	b.key, err = b.root.Agree(&id.Key)
+	if err != nil {
 		t.Fatal(err)
 	}
 	var seconds []int64

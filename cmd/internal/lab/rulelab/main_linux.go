@@ -81,7 +81,8 @@ func (l *lab) run(ctx context.Context) (err error) {
 	if err := internet.Enter(); err != nil {
 		return err
 	}
-	if l.machine, err = internet.Here("rulelab"); err != nil {
+	l.machine, err = internet.Here("rulelab")
+	if err != nil {
 		return err
 	}
 	if l.dir, err = os.MkdirTemp("", "rulelab"); err != nil {

@@ -119,15 +119,19 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.IntVar(&c.fresh, "fresh", 8, "encrypt every n-th frame of a client, and repeat it in between to save CPU time. 1: encrypt all")
 	fs.IntVar(&c.bulk, "bulk", 0, "number of clients that send full frames to their partner at -bulk-rate")
 	fs.Float64Var(&c.bulkRate, "bulk-rate", 1000, "frames of 1,350 bytes per second from each bulk client")
-	fs.Func("at", "apply an action to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated. Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE,\nfail IP:PORT,... COMMAND (runs a shell command that makes these endpoints of the roots fail, and reports how soon their clients are served again)", func(text string) error {
+	fs.Func("at", "apply an action to the clients: `\"TIME ACTION\"` after the warm-up, as in \"20s roam 0.3\"; may be repeated.\n"+
+		"Actions: sleep SHARE DURATION, rebind SHARE, roam SHARE, storm SHARE,\n"+
+		"fail IP:PORT,... COMMAND (runs a shell command that makes these endpoints fail, and times the recovery)", func(text string) error {
 		a, err := parseAction(text)
 		c.script = append(c.script, a)
 		return err
 	})
 	fs.IntVar(&c.active, "active", 0, "number of clients that send frames; 0: all")
 	fs.StringVar(&network, "network", "8056c2e21c000001", "network `ID` of the frames")
-	fs.BoolVar(&c.join, "join", false, "join -network: ask its controller for the configuration, and subscribe to five multicast groups each minute")
-	fs.DurationVar(&c.joinEvery, "join-every", 10*time.Second, "with -join: time between two requests for the configuration; real clients wait 1m")
+	fs.BoolVar(&c.join, "join", false,
+		"join -network: ask its controller for the configuration, and subscribe to five multicast groups each minute")
+	fs.DurationVar(&c.joinEvery, "join-every", 10*time.Second,
+		"with -join: time between two requests for the configuration; real clients wait 1m")
 	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
 	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")
@@ -135,7 +139,8 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.Float64Var(&c.maxLoss, "max-loss", -1, "limit: largest `share` of lost frames; negative: none")
 	fs.DurationVar(&c.maxP99, "max-p99", 0, "limit: largest 99th percentile of a frame's latency; 0: none")
 	fs.DurationVar(&c.maxOutage, "max-outage", 0, "limit: longest time that any client waited for an answer of a root; 0: none")
-	fs.DurationVar(&c.maxLag, "max-lag", 0, "limit: longest delay of the swarm itself, from a lack of CPU; 0: only a warning, from "+MaxLag.String())
+	fs.DurationVar(&c.maxLag, "max-lag", 0,
+		"limit: longest delay of the swarm itself, from a lack of CPU; 0: only a warning, from "+MaxLag.String())
 	fs.Float64Var(&c.minOnline, "min-online", 0, "limit: smallest `share` of clients that a root answered")
 	fs.BoolVar(&c.json, "json", false, "print the report as JSON on stdout; the table goes to stderr")
 	fs.BoolVar(&c.quiet, "quiet", false, "do not print the table")
@@ -234,7 +239,8 @@ func (c *config) setPlanet(file, endpoints string) error {
 	if len(w.Roots) != 1 {
 		return fmt.Errorf("-endpoints: the planet has %d roots, not one", len(w.Roots))
 	}
-	if w.Roots[0].Endpoints, err = parseEndpoints(endpoints); err != nil {
+	w.Roots[0].Endpoints, err = parseEndpoints(endpoints)
+	if err != nil {
 		return fmt.Errorf("-endpoints: %w", err)
 	}
 	return nil

@@ -27,7 +27,8 @@ func TestRecoveryFigures(t *testing.T) {
 		{0, nil, s, "no client used the failed endpoints"},
 		{
 			200, slices.Concat(waits(2, 40*s), waits(100, 5*s), waits(98, 12*s)), 60 * s,
-			"200 were hit; served after 5, 10, 30 s: 50.0 %, 50.0 %, 99.0 %; 50, 99, 100 % were served after: 5.0 s, 12.0 s, 40.0 s; 0 wait after 60 s",
+			"200 were hit; served after 5, 10, 30 s: 50.0 %, 50.0 %, 99.0 %; " +
+				"50, 99, 100 % were served after: 5.0 s, 12.0 s, 40.0 s; 0 wait after 60 s",
 		},
 		{
 			10_000, waits(9999, s), 12 * s,
@@ -35,7 +36,8 @@ func TestRecoveryFigures(t *testing.T) {
 		},
 		{
 			3, waits(3, s), 2 * s,
-			"3 were hit; served after 5, 10, 30 s: 100.0 %, 100.0 %, 100.0 %; 50, 99, 100 % were served after: 1.0 s, 1.0 s, 1.0 s; 0 wait after 2 s",
+			"3 were hit; served after 5, 10, 30 s: 100.0 %, 100.0 %, 100.0 %; " +
+				"50, 99, 100 % were served after: 1.0 s, 1.0 s, 1.0 s; 0 wait after 2 s",
 		},
 		{3, waits(1, s), 6 * s, "3 were hit; served after 5, 10, 30 s: 33.3 %, -, -; 50, 99, 100 % were served after: -, -, -; 2 wait after 6 s"},
 	} {
