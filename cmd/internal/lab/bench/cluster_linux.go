@@ -133,7 +133,7 @@ func (r crowdRun) settle(ctx context.Context, earliest time.Time) error {
 		if err != nil {
 			return err
 		}
-		few := float64(r.result.Devices) / 1000
+		few := max(float64(r.result.Devices)/1000, 3)
 		if now.sessions-before.sessions <= few && float64(now.Redirects-before.Redirects) <= few && now.at.After(earliest) {
 			return nil
 		}
