@@ -123,7 +123,8 @@ func shareSockets(p *cluster.Platform, sockets *handover.Sockets) {
 // Replace implements [upgrade.Host].
 func (m *member) Replace(ctx context.Context, r upgrade.Replacement) (err error) {
 	next := &replacement{Replacement: r}
-	if next.sockets, next.unshare, err = m.succession.Share(); err != nil {
+	next.sockets, next.unshare, err = m.succession.Share()
+	if err != nil {
 		return err
 	}
 	if next.successor, err = m.startSuccessor(ctx, r.File, next.sockets); err != nil {

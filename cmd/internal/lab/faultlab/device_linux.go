@@ -71,7 +71,8 @@ func (l *lab) addDevices(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if d.home, err = internet.AddHome(ctx, site, plan.NAT, plan.IPv4 != nil, plan.IPv6 != nil); err != nil {
+		d.home, err = internet.AddHome(ctx, site, plan.NAT, plan.IPv4 != nil, plan.IPv6 != nil)
+		if err != nil {
 			return err
 		}
 		d.Device = l.AddDevice(plan, "model")

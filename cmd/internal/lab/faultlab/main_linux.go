@@ -169,7 +169,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	if err := o.checkGlobe(*globe); err != nil {
 		return o, err
 	}
-	if o.seeds, err = faults.ParseSeeds(*seeds, mostSeeds); err != nil {
+	o.seeds, err = faults.ParseSeeds(*seeds, mostSeeds)
+	if err != nil {
 		return o, err
 	}
 	if err := o.findPrograms(flags.Args()); err != nil {

@@ -39,16 +39,16 @@ var claims = map[string][]claim{
 	"a device in a network": {
 		{
 			can, "reach the other devices and the services of that network, as its rules allow",
-			"rootd.TestOutStaysOutInPartition admin.TestExplainAgreesWithClients services.TestConnections services.TestRules",
+			"daemon.TestOutStaysOutInPartition admin.TestExplainAgreesWithClients services.TestConnections services.TestRules",
 		},
 		{cannot, "change the network", "e2e.TestDeviceCannotChangeItsNetwork"},
 	},
 	"a root of the upstream": {
-		{can, "see which of its devices talk to the cluster", "rootd.TestRightsOfAForeignRoot"},
-		{can, "keep new ones from finding it", "rootd.TestRightsOfAForeignRoot"},
-		{can, "with its planet's key, name other roots", "rootd.TestUpstreamPlanetUpdates"},
-		{cannot, "read or forge packets", "rootd.TestRightsOfAForeignRoot"},
-		{cannot, "make the cluster store an invalid identity", "rootd.TestUpstreamDistrustsAnswers"},
+		{can, "see which of its devices talk to the cluster", "daemon.TestRightsOfAForeignRoot"},
+		{can, "keep new ones from finding it", "daemon.TestRightsOfAForeignRoot"},
+		{can, "with its planet's key, name other roots", "daemon.TestUpstreamPlanetUpdates"},
+		{cannot, "read or forge packets", "daemon.TestRightsOfAForeignRoot"},
+		{cannot, "make the cluster store an invalid identity", "daemon.TestUpstreamDistrustsAnswers"},
 	},
 	"a login to the console": {
 		{can, "what its role allows", "console.TestRoles e2e.TestRolesAtThePages"},

@@ -134,7 +134,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		}
 		return o, err
 	}
-	if o.seeds, err = faults.ParseSeeds(*seeds, mostSeeds); err != nil {
+	o.seeds, err = faults.ParseSeeds(*seeds, mostSeeds)
+	if err != nil {
 		return o, err
 	}
 	for _, text := range strings.FieldsFunc(*keep, func(r rune) bool { return r == ',' || r == ' ' }) {

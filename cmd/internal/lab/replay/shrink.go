@@ -44,7 +44,8 @@ func shrinkSeed(ctx context.Context, w *world, o options, out io.Writer) error {
 		return number, fails, nil
 	}
 	first, _ := failureOfKind(best, kind, numbers)
-	if o.Keep, err = shrink(upTo(numbers, first), failsAt); err != nil {
+	o.Keep, err = shrink(upTo(numbers, first), failsAt)
+	if err != nil {
 		return err
 	}
 	if best.Repeat != o.command() { // the best run had further faults at its end, and so another digest

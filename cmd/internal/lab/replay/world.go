@@ -35,7 +35,8 @@ func build(ctx context.Context, goCommand string) (_ *world, err error) {
 		return nil, fmt.Errorf("find the source of rootd with %s list: %w; run make replay in a clone of rootd", goCommand, err)
 	}
 	w := &world{source: strings.TrimSpace(string(source))}
-	if w.dir, err = os.MkdirTemp("", "rootd-replay-"); err != nil {
+	w.dir, err = os.MkdirTemp("", "rootd-replay-")
+	if err != nil {
 		return nil, err
 	}
 	w.program = filepath.Join(w.dir, "world")
