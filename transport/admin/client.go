@@ -27,11 +27,14 @@ type Client struct {
 }
 
 // NewClient returns a client for the socket; it connects at the first request.
-func NewClient(socket string) *Client {
+func NewClient(socket string) *Client { return NewClientWith(socket, safefs.DialUnix) }
+
+// NewClientWith is [NewClient] with another way to connect to the socket.
+func NewClientWith(socket string, dial func(ctx context.Context, socket string) (net.Conn, error)) *Client {
 	c := &Client{socket: socket}
 	c.http.Transport = &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return safefs.DialUnix(ctx, socket)
+			return dial(ctx, socket)
 		},
 		DisableCompression: true,
 	}

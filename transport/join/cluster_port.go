@@ -77,15 +77,15 @@ func (r *Responder) ListenClusterPort(address string) error {
 }
 
 func (r *Responder) listenAt(address string) error {
-	listener, err := net.Listen("tcp", address)
+	listener, err := r.sockets.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
-	socket, err := net.ListenPacket("udp", address)
+	socket, err := r.sockets.ListenPacket("udp", address)
 	if err != nil {
 		return errors.Join(err, listener.Close())
 	}
-	r.listeners, r.conns = append(r.listeners, listener), append(r.conns, socket.(*net.UDPConn))
+	r.listeners, r.conns = append(r.listeners, listener), append(r.conns, socket)
 	return nil
 }
 

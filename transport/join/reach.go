@@ -33,20 +33,33 @@ func NewProbeIdentity() (*vl1.SecretIdentity, error) {
 // Responder answers at the endpoints and the cluster port of a joining machine, so that members can test them. It has an identity of its
 // own, because the machine receives the root's identity only after it is admitted.
 type Responder struct {
-	id *vl1.SecretIdentity
+	id      *vl1.SecretIdentity
+	sockets Sockets
 
 	// The following are set by Listen and ListenClusterPort, before Run.
-	conns     []*net.UDPConn
+	conns     []net.PacketConn
 	listeners []net.Listener
 }
 
+// Sockets opens the ports of a machine, as the functions of package net do.
+type Sockets struct {
+	Listen       func(network, address string) (net.Listener, error)
+	ListenPacket func(network, address string) (net.PacketConn, error)
+}
+
+// SystemSockets returns the sockets of the operating system.
+func SystemSockets() Sockets { return Sockets{Listen: net.Listen, ListenPacket: net.ListenPacket} }
+
 // NewResponder returns a responder without sockets.
-func NewResponder() (*Responder, error) {
+func NewResponder() (*Responder, error) { return NewResponderWith(SystemSockets()) }
+
+// NewResponderWith is [NewResponder] for another machine, such as a simulated one.
+func NewResponderWith(sockets Sockets) (*Responder, error) {
 	id, err := NewProbeIdentity()
 	if err != nil {
 		return nil, err
 	}
-	return &Responder{id: id}, nil
+	return &Responder{id: id, sockets: sockets}, nil
 }
 
 // Identity returns its identity, for Options.Probe.
@@ -65,10 +78,10 @@ func (r *Responder) Listen(endpoints []netip.AddrPort) error {
 			continue
 		}
 		at := ap
-		c, err := net.ListenUDP(family, net.UDPAddrFromAddrPort(at))
+		c, err := r.sockets.ListenPacket(family, at.String())
 		if errors.Is(err, syscall.EADDRNOTAVAIL) {
 			at = wildcard
-			c, err = net.ListenUDP(family, net.UDPAddrFromAddrPort(at))
+			c, err = r.sockets.ListenPacket(family, at.String())
 		}
 		if err != nil {
 			r.Close()
@@ -106,19 +119,20 @@ func (r *Responder) Close() {
 }
 
 // answer answers HELLOs on c until it is closed.
-func (r *Responder) answer(c *net.UDPConn) {
+func (r *Responder) answer(c net.PacketConn) {
 	in, out := make([]byte, maxDatagram), make([]byte, maxDatagram)
 	for {
-		n, from, err := c.ReadFromUDPAddrPort(in)
+		n, sender, err := c.ReadFrom(in)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil {
+		source, isUDP := sender.(*net.UDPAddr)
+		if err != nil || !isUDP {
 			continue // an ICMP error for an earlier answer
 		}
-		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
+		from := netip.AddrPortFrom(source.AddrPort().Addr().Unmap(), source.AddrPort().Port())
 		if p, ok := r.reply(in[:n], from, out); ok {
-			_, _ = c.WriteToUDPAddrPort(p, from) // the other side retries
+			_, _ = c.WriteTo(p, sender) // the other side retries
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (f *Fleet) handleAlive(w http.ResponseWriter, r *http.Request) {
 
 // SeesAlive asks the partner of a state whether that cluster still runs, and returns the partner's name if so. A machine that reaches the
 // partner but not the cluster would otherwise take the cluster's place there. No answer counts as no.
-func SeesAlive(ctx context.Context, s *fsm.State, keys []age.Identity) (partner string, alive bool) {
+func SeesAlive(ctx context.Context, dial Dialer, s *fsm.State, keys []age.Identity) (partner string, alive bool) {
 	p := trustOf(s).Partner
 	if p == nil || len(keys) == 0 {
 		return "", false
@@ -44,7 +44,7 @@ func SeesAlive(ctx context.Context, s *fsm.State, keys []age.Identity) (partner 
 	for _, address := range p.Members {
 		go func() {
 			c := newClient(address, func(context.Context) (net.Conn, error) {
-				conn, _, err := connectWithKey(ctx, address, keys)
+				conn, _, err := connectWithKey(ctx, dial, address, keys)
 				return conn, err
 			})
 			defer c.http.CloseIdleConnections()

@@ -29,8 +29,8 @@ type Backups struct {
 
 // OpenBackups opens the copy at the cluster with a member at the address, with a key of the backups. Each member has a copy of its own. It
 // takes the one with the latest change, because a member may have been down.
-func OpenBackups(ctx context.Context, address string, keys []age.Identity) (*Backups, error) {
-	c, verdict, err := connectWithKey(ctx, address, keys)
+func OpenBackups(ctx context.Context, dial Dialer, address string, keys []age.Identity) (*Backups, error) {
+	c, verdict, err := connectWithKey(ctx, dial, address, keys)
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func OpenBackups(ctx context.Context, address string, keys []age.Identity) (*Bac
 	addresses := append([]string{address}, slices.DeleteFunc(verdict.Members, func(a string) bool { return a == address })...)
 	place := latest(ctx, addresses, func(at string) *client {
 		return newClient(at, func(ctx context.Context) (net.Conn, error) {
-			c, _, err := connectWithKey(ctx, at, keys)
+			c, _, err := connectWithKey(ctx, dial, at, keys)
 			return c, err
 		})
 	})
@@ -46,11 +46,11 @@ func OpenBackups(ctx context.Context, address string, keys []age.Identity) (*Bac
 }
 
 // OpenBackupsAsRoot is [OpenBackups] at one member, for a machine that has the root's identity.
-func OpenBackupsAsRoot(address string, root *vl1.SecretIdentity, epoch string) backup.Place {
+func OpenBackupsAsRoot(dial Dialer, address string, root *vl1.SecretIdentity, epoch string) backup.Place {
 	introduce := func(role string, binding []byte) *hello { return prove(root, epoch, role, binding) }
 	anybody := func(*hello) bool { return true } // only this root can have sealed what it reads
 	c := newClient(address, func(ctx context.Context) (net.Conn, error) {
-		return connectAsRoot(ctx, mux.DialTCP, address, introduce, anybody)
+		return connectAsRoot(ctx, dial, address, introduce, anybody)
 	})
 	return backup.Unsealed(c.place(), backup.RootIdentity{Key: records.NewKey(root)})
 }
@@ -72,8 +72,8 @@ func latest(ctx context.Context, addresses []string, open func(address string) *
 	return places[slices.Index(reach, slices.MaxFunc(reach, backup.Reach.Compare))]
 }
 
-func connectWithKey(ctx context.Context, address string, keys []age.Identity) (net.Conn, *hello, error) {
-	c, theirs, err := greet(ctx, mux.DialTCP, address, func(string, []byte) *hello { return &hello{} })
+func connectWithKey(ctx context.Context, dial Dialer, address string, keys []age.Identity) (net.Conn, *hello, error) {
+	c, theirs, err := greet(ctx, dial, address, func(string, []byte) *hello { return &hello{} })
 	if err != nil {
 		return nil, nil, err
 	}

@@ -21,8 +21,9 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Restore implements [restore.Sources] for one restore that begins a new epoch. All fields are optional.
+// Restore implements [restore.Sources] for one restore that begins a new epoch. All fields but Dial are optional.
 type Restore struct {
+	Dial    partner.Dialer // reaches the second cluster
 	Source  Source
 	DataDir string        // of the member that is recovered, which has backups of its own
 	Key     *snapshot.Key // opens the secrets of other copies
@@ -126,13 +127,13 @@ func (r *Restore) readSecondCluster(ctx context.Context, e *restore.Evidence, se
 		ctx, cancel := context.WithTimeout(ctx, partnerWithin)
 		defer cancel()
 		if r.Key != nil {
-			there, err := partner.OpenBackups(ctx, address, r.Key.Identities())
+			there, err := partner.OpenBackups(ctx, r.Dial, address, r.Key.Identities())
 			if err != nil {
 				return backup.Place{}, err
 			}
 			return there.Place, nil
 		}
-		place := partner.OpenBackupsAsRoot(address, secrets.Identity, state.Cluster.Epoch.String())
+		place := partner.OpenBackupsAsRoot(r.Dial, address, secrets.Identity, state.Cluster.Epoch.String())
 		_, err := place.Archives.List(ctx)
 		return place, err
 	}

@@ -53,6 +53,7 @@ type env struct {
 	getenv         func(string) string
 	now            func() time.Time
 	listeners      func() webport.Listeners // of this machine; nil: none
+	net            *Network                 // see network
 
 	// Flags that every command has.
 	dataDir  string
@@ -74,9 +75,9 @@ type env struct {
 func (e *env) rootd() *admin.Client {
 	if e.calls == nil {
 		if e.address != "" {
-			e.calls = remoteClient(e.address, e.pass)
+			e.calls = e.remoteClient(e.address, e.pass)
 		} else {
-			e.calls = admin.NewClient(cmp.Or(e.socket, filepath.Join(e.dataDir, datadir.FileSocket)))
+			e.calls = admin.NewClientWith(cmp.Or(e.socket, filepath.Join(e.dataDir, datadir.FileSocket)), e.network().DialAdmin)
 		}
 		e.calls.Timeout = e.timeout
 	}
@@ -331,13 +332,13 @@ func wantArgs(names ...string) cobra.PositionalArgs {
 
 // remoteClient returns a client for the cluster port of a member. cert is the file with an operator's certificate. If that file is invalid,
 // each request returns the error.
-func remoteClient(address, cert string) *admin.Client {
+func (e *env) remoteClient(address, cert string) *admin.Client {
 	pass, err := readPass(cert)
 	return admin.NewRemoteClient(address, func(ctx context.Context) (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		return mux.DialAdmin(ctx, mux.DialTCP, address, pass)
+		return mux.DialAdmin(ctx, e.network().DialTCP, address, pass)
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
 func openFleet(e *env, path string) (*rollout.Clients, error) {
@@ -20,13 +19,13 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 	if err != nil {
 		return nil, &userError{err: err, hint: "rootctl help second-cluster.md shows the format"}
 	}
-	c := &rollout.Clients{Fleet: f, Of: map[string][]*admin.Client{}, Prober: rollout.Prober{Client: probe.New(nil)}, Timeout: e.timeout}
+	c := &rollout.Clients{Fleet: f, Of: map[string][]*admin.Client{}, Prober: rollout.Prober{Client: e.network().Prober}, Timeout: e.timeout}
 	for _, o := range f.Clusters {
 		cert := cmp.Or(o.Cert, e.pass)
 		for _, at := range o.Admin {
-			client := admin.NewClient(at)
+			client := admin.NewClientWith(at, e.network().DialAdmin)
 			if rollout.IsAddress(at) {
-				client = remoteClient(at, cert)
+				client = e.remoteClient(at, cert)
 			}
 			client.Timeout = e.timeout
 			c.Of[o.Name] = append(c.Of[o.Name], client)

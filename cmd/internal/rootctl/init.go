@@ -268,7 +268,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 		return opts, warnings, err
 	}
 	if known := from.moonEndpoints(); len(known) > 0 && len(o.endpoints) == 0 {
-		opts.Endpoints, err = o.second.extend(known, e.terminal())
+		opts.Endpoints, err = o.second.extend(e.network().Sockets, known, e.terminal())
 		return opts, datadir.EndpointWarnings(known), err
 	}
 	if opts.Endpoints, warnings, err = chooseEndpoints(o.endpoints, port); err != nil {
@@ -278,7 +278,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 		}
 		return opts, nil, err
 	}
-	opts.Endpoints, err = o.second.extend(opts.Endpoints, e.terminal())
+	opts.Endpoints, err = o.second.extend(e.network().Sockets, opts.Endpoints, e.terminal())
 	return opts, warnings, err
 }
 

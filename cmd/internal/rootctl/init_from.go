@@ -16,7 +16,6 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
 // initFrom are the flags of init that need --from.
@@ -155,6 +154,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 	defer line.done()
 	out.sources = &recovery.Restore{
 		Source: source.forRecovery(o.from.path), Settings: o.from.unattended, Name: o.name, Address: o.from.address,
+		Dial: e.network().DialTCP,
 	}
 	a := restore.ArchiveOptions{
 		Search: o.from.search(source, out.sources),
@@ -198,7 +198,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 		}
 	}
 	if !o.from.force {
-		a.Serves = probe.New(nil).Runs
+		a.Serves = e.network().Prober.Runs
 	}
 	if isTerminal(e.stderr) {
 		a.Progress = readProgress(line)
@@ -208,7 +208,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 		return nil, nil, err
 	}
 	if !o.from.force {
-		if err := o.from.refuseSeenAlive(ctx, archive.Plan().Plan.Taken.State); err != nil {
+		if err := o.from.refuseSeenAlive(ctx, out.sources.Dial, archive.Plan().Plan.Taken.State); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -222,7 +222,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 
 // search returns where the restore looks for evidence.
 func (o *initFrom) search(source *sourced, sources *recovery.Restore) restore.Search {
-	s := restore.Search{Intent: o.source.intent(source), Addresses: o.formerMembers}
+	s := restore.Search{Intent: o.source.intent(source), Addresses: o.formerMembers, Dial: sources.Dial}
 	s.Readmit, s.Unattended = o.readmit, o.unattended != ""
 	if !o.isDrill {
 		s.Sources = sources
@@ -231,7 +231,7 @@ func (o *initFrom) search(source *sourced, sources *recovery.Restore) restore.Se
 }
 
 // refuseSeenAlive refuses to replace a cluster that this machine cannot reach, but its partner can.
-func (o *initFrom) refuseSeenAlive(ctx context.Context, s *fsm.State) error {
+func (o *initFrom) refuseSeenAlive(ctx context.Context, dial partner.Dialer, s *fsm.State) error {
 	if o.unseal.keyFile == "" {
 		return nil
 	}
@@ -239,7 +239,7 @@ func (o *initFrom) refuseSeenAlive(ctx context.Context, s *fsm.State) error {
 	if err != nil {
 		return err
 	}
-	name, alive := partner.SeesAlive(ctx, s, key.Identities())
+	name, alive := partner.SeesAlive(ctx, dial, s, key.Identities())
 	if !alive {
 		return nil
 	}

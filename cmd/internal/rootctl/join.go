@@ -158,6 +158,7 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
 	b := build.Current()
 	r := join.Options{Token: token, Name: o.name, Address: o.address, Version: b.Version, Feature: uint16(b.FeatureLevel), DryRun: o.dryRun, Force: o.force, Now: e.now}
+	r.Dial = e.network().DialTCP
 	var err error
 	if kept == nil {
 		if kept, err = pki.NewKey(); err != nil { // only for questions

@@ -29,7 +29,7 @@ func (e *env) newMemberAddresses(name, address *string, given []string, seenAs n
 	if err != nil {
 		return nil, err
 	}
-	if endpoints, err = second.extend(endpoints, interactive); err != nil {
+	if endpoints, err = second.extend(e.network().Sockets, endpoints, interactive); err != nil {
 		return nil, err
 	}
 	if *address == "" {

@@ -10,13 +10,12 @@ import (
 
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/join"
-	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/pki"
 )
 
 // answerProbes opens the endpoints and the cluster port while members probe them. The function it returns closes them again: rootd needs them.
 func (e *env) answerProbes(ctx context.Context, r *join.Options) (func(), error) {
-	responder, err := join.NewResponder()
+	responder, err := join.NewResponderWith(e.network().Sockets)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +54,7 @@ func reachMembers(ctx context.Context, r join.Options, key *pki.Key, plan *join.
 	if len(plan.Members) == 1 { // its public address may be only in the planet and in the token
 		alternatives = func(m *join.Member) []string { return append(cluster.AlternativeAddresses(m), r.Token.Addresses...) }
 	}
-	return join.ReachMembers(ctx, mux.DialTCP, r.Name, others, alternatives)
+	return join.ReachMembers(ctx, r.Dial, r.Name, others, alternatives)
 }
 
 // addPortTests adds the results of this machine to a plan, and returns that.

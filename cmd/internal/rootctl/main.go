@@ -21,8 +21,8 @@ func Main() { mainWith(webport.ReadListeners) }
 
 func mainWith(listeners func() webport.Listeners) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	e := &env{stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr, getenv: os.Getenv, now: time.Now, listeners: listeners}
-	code := run(ctx, e, os.Args[1:])
+	m := Machine{Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Getenv: os.Getenv, Now: time.Now, WebListeners: listeners}
+	code := Run(ctx, m, os.Args[1:])
 	stop()
 	os.Exit(code)
 }

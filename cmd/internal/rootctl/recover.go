@@ -63,7 +63,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 		return err
 	}
 	m := restore.MemberOptions{Dir: e.dataDir, Force: o.force, Now: e.now, Salvage: o.salvage, BackedUp: backup.Reached(ctx, d)}
-	sources := &recovery.Restore{DataDir: e.dataDir}
+	sources := &recovery.Restore{DataDir: e.dataDir, Dial: e.network().DialTCP}
 	m.Adjust = func(s *fsm.State) []fsm.Command { return sources.FirstCommands(s, false) }
 	if o.from != "" {
 		source, err := e.archiveForRunningCluster(ctx, o.from, &o.source, new(keyOptions))
@@ -78,7 +78,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 			return err
 		}
 	}
-	m.Search.Sources, m.Search.Readmit = sources, o.readmit
+	m.Search.Sources, m.Search.Readmit, m.Search.Dial = sources, o.readmit, sources.Dial
 	var planShown bool
 	if !o.yes && !o.dryRun {
 		m.Confirm = func(plan *restore.Recovery) error {

@@ -18,7 +18,6 @@ import (
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/safefs"
 )
 
 // restorer is rootctl restore. It has the flags of three commands, and runs the one that fits this machine.
@@ -105,7 +104,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 
 // rootdListens reports whether a rootd runs here. One without a quorum takes seconds for an answer, so it is not asked.
 func (r *restorer) rootdListens(ctx context.Context) bool {
-	c, err := safefs.DialUnix(ctx, cmp.Or(r.socket, filepath.Join(r.dataDir, datadir.FileSocket)))
+	c, err := r.network().DialAdmin(ctx, cmp.Or(r.socket, filepath.Join(r.dataDir, datadir.FileSocket)))
 	if err == nil {
 		_ = c.Close()
 	}

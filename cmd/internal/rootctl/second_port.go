@@ -3,7 +3,6 @@ package rootctl
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -33,13 +32,13 @@ func (s *secondPort) flag(f *pflag.FlagSet) {
 }
 
 // extend adds the port to endpoints. interactive is set if the output goes to a terminal.
-func (s *secondPort) extend(endpoints []netip.AddrPort, interactive bool) ([]netip.AddrPort, error) {
+func (s *secondPort) extend(sockets join.Sockets, endpoints []netip.AddrPort, interactive bool) ([]netip.AddrPort, error) {
 	switch s.text {
 	case "none":
 		return endpoints, nil
 	case "":
 		chosen := slices.ContainsFunc(endpoints, func(e netip.AddrPort) bool { return e.Port() != defaultPort })
-		if !interactive || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(endpoints, offeredPort) != nil {
+		if !interactive || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(sockets, endpoints, offeredPort) != nil {
 			return endpoints, nil
 		}
 		s.port, s.offered = offeredPort, true
@@ -49,7 +48,7 @@ func (s *secondPort) extend(endpoints []netip.AddrPort, interactive bool) ([]net
 			return nil, usageError("--second-port %s: want a UDP port, or none", s.text)
 		}
 		s.port = uint16(port)
-		if err := bindable(endpoints, s.port); errors.Is(err, syscall.EADDRINUSE) {
+		if err := bindable(sockets, endpoints, s.port); errors.Is(err, syscall.EADDRINUSE) {
 			return nil, &userError{what: "--second-port", err: err, hint: "stop the program that uses the port, or choose another one"}
 		}
 	}
@@ -63,13 +62,13 @@ func (s *secondPort) extend(endpoints []netip.AddrPort, interactive bool) ([]net
 }
 
 // bindable returns why this machine cannot serve a UDP port in the families of the endpoints, or nil.
-func bindable(endpoints []netip.AddrPort, port uint16) error {
+func bindable(sockets join.Sockets, endpoints []netip.AddrPort, port uint16) error {
 	for _, e := range endpoints {
 		network := "udp6"
 		if e.Addr().Is4() {
 			network = "udp4"
 		}
-		c, err := net.ListenPacket(network, fmt.Sprintf(":%d", port))
+		c, err := sockets.ListenPacket(network, fmt.Sprintf(":%d", port))
 		if err != nil {
 			return err
 		}

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/transport/join"
 )
 
 func TestSecondPort(t *testing.T) {
@@ -25,7 +27,7 @@ func TestSecondPort(t *testing.T) {
 
 	usual, chosen := "203.0.113.1:9993", "203.0.113.1:4000"
 	offered := usual
-	if bindable([]netip.AddrPort{netip.MustParseAddrPort(usual)}, offeredPort) == nil {
+	if bindable(join.SystemSockets(), []netip.AddrPort{netip.MustParseAddrPort(usual)}, offeredPort) == nil {
 		offered += " 203.0.113.1:443"
 	}
 	for _, c := range []struct {
@@ -47,7 +49,7 @@ func TestSecondPort(t *testing.T) {
 			endpoints = append(endpoints, netip.MustParseAddrPort(e))
 		}
 		s := secondPort{text: c.flag}
-		got, err := s.extend(slices.Clone(endpoints), c.person)
+		got, err := s.extend(join.SystemSockets(), slices.Clone(endpoints), c.person)
 		text := strings.ReplaceAll(joinAddrs(got), ",", "")
 		if err != nil {
 			text = err.Error()

@@ -218,13 +218,13 @@ func (e *env) openOtherCluster(ctx context.Context, address string, keys *keyOpt
 		if d == nil {
 			return p, seenAs, usageError("the second cluster gives backups only to their key: --recovery-key recovery.key")
 		}
-		return partner.OpenBackupsAsRoot(address, d.Identity, d.Keys.Credential.Self().Epoch.String()), seenAs, nil
+		return partner.OpenBackupsAsRoot(e.network().DialTCP, address, d.Identity, d.Keys.Credential.Self().Epoch.String()), seenAs, nil
 	}
 	key, err := readArchiveKey(keys.keyFile)
 	if err != nil {
 		return p, seenAs, err
 	}
-	there, err := partner.OpenBackups(ctx, address, key.Identities())
+	there, err := partner.OpenBackups(ctx, e.network().DialTCP, address, key.Identities())
 	if err != nil {
 		return p, seenAs, err
 	}

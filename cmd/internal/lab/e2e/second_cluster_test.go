@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/mux"
 )
 
 func newSecondCluster(t *testing.T, alice *machine) *machine {
@@ -79,7 +80,7 @@ func keyOnlyReads(t *testing.T, keyFile string, holder *machine) {
 	if err := errors.Join(err, keyErr); err != nil {
 		t.Fatal(err)
 	}
-	held, err := partner.OpenBackups(t.Context(), holder.Cluster.String(), key.Identities())
+	held, err := partner.OpenBackups(t.Context(), mux.DialTCP, holder.Cluster.String(), key.Identities())
 	if err != nil {
 		t.Fatal(err)
 	}
