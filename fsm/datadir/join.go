@@ -254,7 +254,7 @@ func readIntent(path string) (intent, error) {
 func joinUnfinished(path string) error {
 	return &Error{
 		Path: path, Err: ErrMissing, Why: "a join was begun here and is not finished",
-		Fix: "run the same rootctl join again: it continues",
+		Fix: "run the same rootctl join again: it continues; if that cluster is lost, move this directory away",
 	}
 }
 

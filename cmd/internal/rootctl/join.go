@@ -190,12 +190,14 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	r.Note = line.set
 	var outgoing []join.PortTest
 	if !o.force {
+		if outgoing, err = reachMembers(ctx, r, kept, plan); err != nil {
+			return nil, err
+		}
 		stop, err := e.answerProbes(ctx, &r)
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
-		outgoing = reachMembers(ctx, r, kept, plan)
 	}
 	if o.dryRun || !o.yes && e.terminal() {
 		plan := r
