@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // container is a host that runs rootd as a container does: with a volume, a folder for secrets that outlasts it, and variables. Its
@@ -25,6 +26,8 @@ type container struct {
 	secrets   string
 	variables enroll.RestoreConfig
 	process   *containerProcess // nil: it is switched off
+
+	proberIdentity *vl1.SecretIdentity // for rootctl, which would spend real time on making one
 }
 
 type containerProcess struct {
@@ -42,7 +45,16 @@ func (d *disasters) newContainer(n int) *container {
 	h.w, h.dir, h.logs = d.world, filepath.Join(d.folder, h.name), new(tail)
 	h.place = d.place(0, true, h.v4, h.v6)
 	d.hosts = append(d.hosts, h)
-	return &container{host: h, d: d, secrets: h.dir + ".secrets"}
+	return &container{host: h, d: d, secrets: h.dir + ".secrets", proberIdentity: identities(d, identityOfDevices+n, 1)[0]}
+}
+
+// machineFlags describe the machine to a command that makes it a member.
+func (c *container) machineFlags() []string {
+	flags := []string{"--name", c.name, "--start=false"}
+	for _, endpoint := range c.endpoints() {
+		flags = append(flags, "--endpoint", endpoint.String())
+	}
+	return flags
 }
 
 func (c *container) returnFile() string { return filepath.Join(c.secrets, "return-token") }
@@ -69,7 +81,13 @@ func (c *container) run(ctx context.Context, p *containerProcess) (err error) {
 	if !c.hasVolume() {
 		m := enroll.Member{
 			DataDir: c.dir, Name: c.name, Address: c.address(), Endpoints: c.endpoints(), Join: l.cfg.Join, Restore: l.cfg.Restore,
-			Rootctl: c.rootctlForRootd,
+			Rootctl: func(ctx context.Context, stdin string, args []string) (string, string, int, error) {
+				o := c.runRootctl(ctx, l, stdin, args)
+				if args[0] == "join" && o.code == 0 && c.hasVolume() {
+					c.d.count("returns by a token")
+				}
+				return o.stdout, o.stderr, o.code, nil
+			},
 		}
 		if err := m.Run(ctx, l.log, func(string) {}); err != nil {
 			return err
@@ -98,6 +116,15 @@ func (c *container) setCurrent(l *incarnation) {
 func (c *container) hasVolume() bool {
 	_, err := os.Stat(filepath.Join(c.dir, datadir.FileMeta))
 	return err == nil
+}
+
+// storedEpoch returns the epoch of the member on the volume, or "" without one.
+func (c *container) storedEpoch() string {
+	dir, err := datadir.Inspect(c.dir)
+	if err != nil {
+		return ""
+	}
+	return dir.Keys.Credential.Self().Epoch.String()
 }
 
 // hasEnded reports whether the process has ended by itself.
@@ -166,12 +193,25 @@ func (c *container) complaint() string {
 	case c.hasEnded():
 		return describeFailure(c.process.err)
 	case l != nil && c.confirmedState() == nil:
-		_, err := c.d.authorize(c, probeDevice)
-		return describeFailure(err)
+		return c.rootctl("network", "device", "authorize", c.d.network.String(), probeDevice.String()).complaint()
 	case l != nil:
 		return ""
 	}
 	return c.lastLoggedHint()
+}
+
+// describeFailure returns what rootd prints for an error.
+func describeFailure(err error) string {
+	if err == nil {
+		return ""
+	}
+	if e, ok := errors.AsType[interface {
+		error
+		Hint() string
+	}](err); ok {
+		return err.Error() + "\nhint: " + e.Hint()
+	}
+	return err.Error()
 }
 
 // lastLoggedHint returns why the present process waits.

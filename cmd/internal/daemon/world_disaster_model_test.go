@@ -8,13 +8,17 @@ import (
 	"sync"
 	"time"
 
+	"filippo.io/age"
+
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/cmd/internal/recovery"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -58,15 +62,19 @@ type witness struct {
 }
 
 // witnesses returns the copies that a state or the command names and that are there, and the members that the plan names and that run.
-func (d *disasters) witnesses(at *container, o *restoreCommand, p *restore.Plan, others []restore.Other) (all []witness) {
-	places := []string{o.from, filepath.Join(at.dir, datadir.DirBackups), storeOf(p.Taken.State)}
+func (d *disasters) witnesses(at *container, from string, restored *fsm.State, p *restore.Plan, others []restore.Other) (all []witness) {
+	taken, err := pki.ParseEpoch(p.Takes.Epoch)
+	if err != nil {
+		d.Error(err)
+	}
+	places := []string{from, filepath.Join(at.dir, datadir.DirBackups), storeOf(restored)}
 	for i := 0; i < len(places); i++ {
 		if places[i] == "" || slices.Index(places, places[i]) < i {
 			continue
 		}
 		for _, m := range d.latestIn(places[i]) {
 			all = append(all, witness{places[i], m.State(), m.Meta.Secrets.Authority})
-			if m.State().Cluster.Epoch.Compare(p.Taken.State.Cluster.Epoch) >= 0 {
+			if m.State().Cluster.Epoch.Compare(taken) >= 0 {
 				places = append(places, storeOf(m.State()))
 			}
 		}
@@ -91,6 +99,21 @@ func storeOf(s *fsm.State) string {
 	return ""
 }
 
+func (d *disasters) placeAt(path string) backup.Place {
+	return backup.InDirectory(path, func() ([]age.Identity, error) { return d.key.Identities(), nil })
+}
+
+// requestWithKey is the request of a machine that has only the recovery key.
+func (d *disasters) requestWithKey() backup.Request {
+	return backup.Request{Note: func(string) {}, Secrets: func(a *snapshot.Archive) (snapshot.Secrets, error) {
+		secrets, err := a.OpenSecrets(d.key)
+		if err != nil {
+			return snapshot.Secrets{}, err
+		}
+		return *secrets, nil
+	}}
+}
+
 func (d *disasters) latestIn(place string) (all []*backup.Moment) {
 	q := backup.RequestAsRoot(d.identity, d.cluster)
 	q.Place = d.placeAt(place)
@@ -103,7 +126,7 @@ func (d *disasters) latestIn(place string) (all []*backup.Moment) {
 }
 
 // checkRestore compares the member that a restore has written with the model.
-func (d *disasters) checkRestore(at *container, o *restoreCommand, p *restore.Plan, others []restore.Other) {
+func (d *disasters) checkRestore(at *container, args commandLine, p *restore.Plan, others []restore.Other) {
 	d.logEvent("%s: restored from %s, index %d; lost %d, stays ended %v, unknown %q", at.name, p.Takes.Where, p.Takes.Index, p.LostCount,
 		p.StaysEnded, p.Unknown)
 	dir, err := datadir.Read(at.dir)
@@ -116,19 +139,20 @@ func (d *disasters) checkRestore(at *container, o *restoreCommand, p *restore.Pl
 		d.Error(err)
 		return
 	}
-	state, witnesses := written.View().State(), d.witnesses(at, o, p, others)
-	unattended := o.unattended != ""
+	state := written.View().State()
+	witnesses := d.witnesses(at, args.backup(), state, p, others)
+	unattended := args.value("--unattended") != ""
 	if unattended && slices.ContainsFunc(others, func(m restore.Other) bool { return m.Alive }) {
 		d.Errorf("%s has restored by itself while a member answered", at.name)
 	}
 	m := &d.model
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.counts[map[bool]string{true: "unattended restores", false: "restores by " + o.name}[unattended]]++
+	m.counts[map[bool]string{true: "unattended restores", false: "restores by " + args[0]}[unattended]]++
 	for _, c := range m.changes {
 		seenBy := slices.IndexFunc(witnesses, func(w witness) bool { return d.has(w.state, c) })
 		if c.current && seenBy >= 0 {
-			d.checkChange(c, state, p, witnesses[seenBy].name, !unattended || o.at != "")
+			d.checkChange(c, state, p, witnesses[seenBy].name, !unattended || args.value("--at") != "")
 		}
 		// A state that lacks an ending may still keep it. Only one that has both is held to it later.
 		c.current = d.has(state, c) && (c.isBack == nil || !c.isBack(state))

@@ -58,6 +58,13 @@ func adviceList() []advice {
 		}},
 		{`start the other members; .* stop rootd here and run rootctl restore`, (*disasters).startOthersOrRestore},
 		{`rootctl recover, on the last survivor|stop rootd on the other voter and run rootctl recover there`, (*disasters).startOthersOrRestore},
+		{`rootctl join again.*move this directory away`, func(d *disasters, c *container, _ []string) (*container, string) {
+			d.moveAway(c)
+			return d.stopAndRun(c, d.lastCommand...)
+		}},
+		{`--at .* need a store`, func(d *disasters, c *container, _ []string) (*container, string) { // the store is away
+			return d.decideForContainer(c, []string{"", "restore " + d.files[len(d.files)-1]})
+		}},
 		{`rootctl member readmit (m\d)`, (*disasters).readmit},
 		{`run on an empty machine: rootctl restore (\S+(?: --history \w+)?) --recovery-key`, (*disasters).restoreElsewhere},
 		{`rootctl recover --from BACKUP`, func(d *disasters, c *container, _ []string) (*container, string) {
@@ -202,8 +209,12 @@ func (d *disasters) stopAndRun(c *container, args ...string) (*container, string
 	c.switchOff()
 	d.logEvent("%s: rootctl %s", c.name, strings.Join(args, " "))
 	d.lastCommand = args
-	if err := c.rootctl(d.Context(), args...); err != nil {
-		return c, describeFailure(err)
+	flags := []string{"--yes"}
+	if !c.hasVolume() && !slices.Contains(args, "--name") { // a command from a hint may be complete
+		flags = slices.Concat(flags, c.machineFlags(), []string{"--recovery-key", d.keyFile})
+	}
+	if complaint := c.rootctl(slices.Concat(args, flags)...).complaint(); complaint != "" {
+		return c, complaint
 	}
 	c.switchOn()
 	return nil, ""
@@ -267,10 +278,8 @@ func (d *disasters) readmit(_ *container, match []string) (*container, string) {
 	if at == nil {
 		return nil, "" // the quorum was lost since, and the member prints another hint
 	}
-	client := at.adminClient()
-	defer client.Close()
-	if _, err := client.ReadmitMember(d.Context(), match[1]); err != nil {
-		d.logEvent("readmit: %v", err)
+	if complaint := at.rootctl("member", "readmit", match[1]).complaint(); complaint != "" {
+		d.logEvent("readmit: %s", complaint)
 	}
 	return nil, ""
 }
@@ -283,12 +292,15 @@ func (d *disasters) decideForContainer(c *container, match []string) (*container
 	case slices.ContainsFunc(d.containers, func(o *container) bool { return o.running() != nil }):
 		// Another member is left, and has a complaint of its own.
 	case len(match) > 1:
-		return d.stopAndRun(c, strings.Fields(match[1])...)
+		return d.stopAndRun(c, shellWords(match[1])...)
 	default:
 		return d.restoreLostCluster(c)
 	}
 	return nil, ""
 }
+
+// shellWords splits a command from a hint. No word in a world has a space.
+func shellWords(command string) []string { return strings.Fields(strings.ReplaceAll(command, `"`, "")) }
 
 func (d *disasters) restoreElsewhere(c *container, match []string) (*container, string) {
 	d.moveAway(c)
@@ -356,6 +368,15 @@ func (d *disasters) moveAway(c *container) {
 	}
 }
 
+// remove removes the member of a machine from the cluster, and reports whether that has succeeded.
+func (d *disasters) remove(at, c *container) bool {
+	complaint := at.rootctl("member", "remove", c.name, "--force", "--allow-outage", "--yes").complaint()
+	if complaint != "" {
+		d.logEvent("remove %s: %s", c.name, complaint)
+	}
+	return complaint == ""
+}
+
 // rejoin joins a machine with an empty volume and a new token. It leaves the variables as they are.
 func (d *disasters) rejoin(c *container) {
 	at, state := d.serving()
@@ -363,18 +384,13 @@ func (d *disasters) rejoin(c *container) {
 		return // the complaint stays until the cluster serves
 	}
 	d.moveAway(c)
-	for _, m := range state.Members {
-		if m.Name != c.name {
-			continue
-		}
-		client := at.adminClient()
-		defer client.Close()
-		if _, err := client.RemoveMember(d.Context(), c.name, admin.RemoveOptions{Force: true, Alone: true}); err != nil {
-			d.logEvent("remove %s: %s", c.name, describeFailure(err))
-			return
-		}
+	isListed := slices.ContainsFunc(state.Members, func(m fsm.Member) bool { return m.Name == c.name })
+	if isListed && !d.remove(at, c) {
+		return
 	}
-	d.join(c.host)
+	var token admin.NewToken
+	at.mustRootctl(&token, "token", "create")
+	c.mustRootctl(nil, append([]string{"join", token.Text}, c.machineFlags()...)...)
 	c.switchOn()
 	d.until(c.name+" is up", time.Minute, func() bool { return c.confirmedState() != nil })
 }

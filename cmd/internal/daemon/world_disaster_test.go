@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"maps"
@@ -43,7 +43,6 @@ type disasters struct {
 	network    vl2.NetworkID
 	keyFile    string
 	key        snapshot.Key
-	seal       snapshot.Seal
 	stores     []string // the current one last
 	files      []string // saved by hand
 	model      disasterModel
@@ -87,6 +86,25 @@ func TestDisasters(t *testing.T) {
 	}
 }
 
+// TestRestoreAfterFailedReturn: a container that has tried to return to its lost cluster can restore it, as its hint advises.
+func TestRestoreAfterFailedReturn(t *testing.T) {
+	inEmptyWorld(t, 1, func(w *world) {
+		d := newDisasters(w)
+		c := d.containers[0]
+		d.until("the member has a return token", time.Minute, func() bool {
+			_, err := os.Stat(c.returnFile())
+			return err == nil
+		})
+		d.moveAway(c)
+		c.switchOn()
+		d.until("the return has failed", time.Minute, func() bool { return c.complaint() != "" })
+		if _, complaint := d.stopAndRun(c, "restore", d.files[0]); complaint != "" {
+			d.Fatal(complaint)
+		}
+		d.until("the restored member serves", time.Minute, d.hasLeader)
+	})
+}
+
 func newDisasters(w *world) *disasters {
 	d := &disasters{
 		world: w, Rand: rand.New(rand.NewPCG(w.seed, 70)), folder: w.memory(), unreachable: map[*container]bool{}, advice: compileAdvice(),
@@ -113,26 +131,24 @@ func (d *disasters) must(err error) {
 
 // found makes a cluster of one member, with a network, a store and a saved file.
 func (d *disasters) found(c *container) {
-	dir, err := datadir.Create(c.dir, datadir.Options{Name: c.name, Cluster: d.name, Endpoints: c.endpoints(), Identity: d.identity, Now: time.Now()})
-	d.must(err)
-	keyOnServer, err := backup.TurnOn(dir)
-	d.must(err)
-	d.keyFile = filepath.Join(d.folder, datadir.FileRecoveryKey)
-	d.must(os.Rename(keyOnServer, d.keyFile))
+	identityFile := filepath.Join(d.folder, "identity.secret") // making an identity takes real time
+	d.must(os.WriteFile(identityFile, []byte(d.identity.SecretString()), 0o600))
+	var made struct {
+		Cluster     string
+		RecoveryKey string `json:"recovery_key"`
+	}
+	c.mustRootctl(&made, append([]string{"init", "--cluster", d.name, "--identity", identityFile}, c.machineFlags()...)...)
+	d.cluster, d.keyFile = made.Cluster, filepath.Join(d.folder, datadir.FileRecoveryKey)
+	d.must(os.Rename(made.RecoveryKey, d.keyFile))
 	text, err := os.ReadFile(d.keyFile)
 	d.must(err)
 	d.key, err = snapshot.ParseKey(string(text))
 	d.must(err)
-	d.cluster, d.model.ca = dir.Meta.Cluster, dir.Authority.Fingerprint().String()
-	d.must(dir.Close())
 	c.switchOn()
 	d.until("the first member serves", time.Minute, func() bool { return c.confirmedState() != nil })
-	d.seal, err = snapshot.SealTo(backup.PolicyOf(c.confirmedState()).Recipients...)
-	d.must(err)
-	client := c.adminClient()
-	defer client.Close()
-	created, err := client.CreateNetwork(d.Context(), &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})
-	d.must(err)
+	d.model.ca = c.running().cluster.TokenAuthority().String()
+	var created admin.Network
+	c.mustRootctl(&created, "network", "create", "home")
 	d.network = created.ID
 	d.moveStore(c)
 	d.work(c)
@@ -199,10 +215,6 @@ func (d *disasters) some(all []*container) []*container {
 	return all[:1+d.IntN(len(all))]
 }
 
-func (d *disasters) authorize(at *container, address vl1.Address) ([]admin.Device, error) {
-	return d.setAuthorized(at, address, true)
-}
-
 func (d *disasters) setAuthorized(at *container, address vl1.Address, authorized bool) ([]admin.Device, error) {
 	client := at.adminClient()
 	defer client.Close()
@@ -219,7 +231,7 @@ func (d *disasters) work(at *container) {
 		c := &acknowledged{device: vl1.Address(0xaa00000000 + d.devices), current: true}
 		err := d.giveOrEnd(at, c)
 		if err == nil {
-			_, err = d.authorize(at, c.device)
+			_, err = d.setAuthorized(at, c.device, true)
 		}
 		if err != nil {
 			d.logEvent("%s is not acknowledged: %v", c.what, err)
@@ -295,26 +307,20 @@ func (d *disasters) removeOne(at *container) {
 	if len(others) == 0 {
 		return
 	}
-	client, c := at.adminClient(), d.pick(others)
-	defer client.Close()
-	if _, err := client.RemoveMember(d.Context(), c.name, admin.RemoveOptions{Force: true, Alone: true}); err == nil {
+	if c := d.pick(others); d.remove(at, c) {
 		d.moveAway(c)
 	}
 }
 
 func (d *disasters) rotateCA(at *container) {
-	client := at.adminClient()
-	defer client.Close()
 	before := at.running().cluster.TokenAuthority().String()
-	for first := true; ; first = false {
-		status, err := client.RotateCA(d.Context(), admin.RotateOptions{Begin: first, Force: true})
-		if err != nil && first {
-			return // a member is off
+	if complaint := at.rootctl("ca", "rotate", "--force", "--yes").complaint(); complaint != "" {
+		var status admin.CAStatus
+		at.mustRootctl(&status, "ca", "status")
+		if status.Step != admin.CAStepNone {
+			d.Fatalf("the rotation has stopped half way: %s", complaint)
 		}
-		d.must(err)
-		if status.Step == admin.CAStepNone {
-			break
-		}
+		return // a member is off
 	}
 	d.model.mu.Lock()
 	defer d.model.mu.Unlock()
@@ -325,11 +331,9 @@ func (d *disasters) moveStore(at *container) {
 	if d.isAway() {
 		d.toggleStore(at)
 	}
-	client, store := at.adminClient(), filepath.Join(d.folder, fmt.Sprint("store", len(d.stores)))
-	defer client.Close()
+	store := filepath.Join(d.folder, fmt.Sprint("store", len(d.stores)))
 	d.must(os.Mkdir(store, 0o700))
-	_, err := client.ChangeBackups(d.Context(), &admin.BackupChange{Store: &admin.BackupStore{Where: store}})
-	d.must(err)
+	at.mustRootctl(nil, "backup", "set", "--store", store)
 	d.stores = append(d.stores, store)
 }
 
@@ -355,19 +359,10 @@ func (d *disasters) toggleStore(*container) {
 }
 
 func (d *disasters) saveFile(at *container) {
-	l := at.running()
-	frozen, err := l.cluster.FSM.Freeze()
-	d.must(err)
-	defer frozen.Release()
-	file, err := os.Create(filepath.Join(d.folder, fmt.Sprintf("saved%d.rootd", len(d.files))))
-	d.must(err)
-	defer file.Close()
-	meta := snapshot.Describe(frozen)
-	meta.Member, meta.Created = at.name, time.Now()
-	secrets := snapshot.Secrets{Identity: d.identity, Authority: l.cluster.Signer(), PlanetKey: l.dir.SigningKey}
-	_, err = snapshot.Write(file, meta, frozen.Write, secrets, d.seal)
-	d.must(err)
-	d.files = append(d.files, file.Name())
+	file := filepath.Join(d.folder, fmt.Sprintf("saved%d.rootd", len(d.files)))
+	recipient := backup.PolicyOf(at.running().cluster.View().State()).Recipients[0]
+	at.mustRootctl(nil, "backup", "save", file, "--recipient", recipient)
+	d.files = append(d.files, file)
 }
 
 func (d *disasters) switchOneOff(*container) {
@@ -428,14 +423,14 @@ func (d *disasters) loseVolumes(*container) {
 }
 
 func (d *disasters) restoreMoment(at *container) {
-	ctx, cancel := context.WithTimeout(d.Context(), 2*time.Minute)
-	defer cancel()
-	done, err := at.restoreInto(ctx, d.someMoment())
-	if err != nil {
-		d.logEvent("refused: %v", err) // a voter is down, or this member has nothing that old
+	o := at.rootctl("restore", "--at", backup.ExactTime(d.someMoment().UnixMilli()), "--allow-outage", "--yes", "--timeout", "2m")
+	if o.code != 0 {
+		d.logEvent("refused: %s", o.complaint()) // a voter is down, or this member has nothing that old
 		return
 	}
 	d.count("restores into a running cluster")
+	var done admin.Restoration
+	d.must(json.Unmarshal([]byte(o.stdout), &done))
 	if done.Networks != nil && len(done.Networks.Openings) > 0 {
 		d.Errorf("the restore lets devices in: %q", done.Networks.Openings)
 	}
