@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -66,9 +67,9 @@ func (w *worker) deliver(ctx context.Context, a *attempt) {
 	case known && d.HasAccess(w.date()) && d.HasKey && !onlyRefusal: // without a key, it has never sent a request
 		w.pushConfiguration(ctx, a, state, d, signer)
 	case a.reasons.has(reasonDeletion):
-		w.pushDeletion(a, signer)
+		w.pushDeletion(ctx, a, signer)
 	case a.reasons.has(reasonRefusal):
-		w.count(a, w.pushRefusal(state, a.deviceKey), &w.counters.ShutOut)
+		w.count(ctx, a, w.pushRefusal(state, a.deviceKey), &w.counters.ShutOut)
 		w.deliveries.end(a)
 	default:
 		w.deliveries.end(a)
@@ -111,7 +112,7 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	vl2.Chunks(a.network, to.routes.updateID(a.update), w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
 		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent
 	})
-	w.count(a, sent, &w.counters.Pushed)
+	w.count(ctx, a, sent, &w.counters.Pushed)
 	if hasJustCome := w.steady()-seen.asked.Load() < askEvery; !sent && !hasJustCome { // one that has may not be attached yet
 		w.rerouter.forget(seen)
 		w.deliveries.end(a)
@@ -128,7 +129,7 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 
 // pushDeletion tells a device that its network is gone. A device that was in it first gets a configuration without addresses and routes, in
 // which no frame passes. Otherwise it would keep its last configuration, and continue to use the network.
-func (w *worker) pushDeletion(a *attempt, signer *vl1.SecretIdentity) {
+func (w *worker) pushDeletion(ctx context.Context, a *attempt, signer *vl1.SecretIdentity) {
 	if a.formerKey != nil {
 		dropAll := vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})
 		n := &network.Entry{Network: &network.Network{ID: a.network, NoBroadcast: true, Rules: dropAll}}
@@ -141,7 +142,7 @@ func (w *worker) pushDeletion(a *attempt, signer *vl1.SecretIdentity) {
 		})
 	}
 	sent := w.out.PushRefusal(a.device, a.network, vl1.ErrorNotFound)
-	w.count(a, sent, &w.counters.ShutOut)
+	w.count(ctx, a, sent, &w.counters.ShutOut)
 	if sent && a.formerKey != nil {
 		w.deliveries.sent(a, 0, time.Now())
 	} else {
@@ -150,11 +151,12 @@ func (w *worker) pushDeletion(a *attempt, signer *vl1.SecretIdentity) {
 }
 
 // count counts a push, if it was sent.
-func (w *worker) count(a *attempt, sent bool, counter *uint64) {
+func (w *worker) count(ctx context.Context, a *attempt, sent bool, counter *uint64) {
 	if !sent {
 		return
 	}
 	w.countSince(a.since, counter)
+	w.logPush(ctx, a)
 	if a.isRetry {
 		w.counters.retries.Add(1)
 		return
@@ -162,6 +164,13 @@ func (w *worker) count(a *attempt, sent bool, counter *uint64) {
 	for r := range a.reasons.all {
 		w.counters.byReason[r].Add(1)
 	}
+}
+
+func (c *Controller) logPush(ctx context.Context, a *attempt) {
+	if !c.out.Enabled(ctx, slog.LevelDebug) {
+		return // the arguments would be allocated
+	}
+	c.out.Debug("pushed to a device", "network", a.network, "peer", a.device, "reason", a.reasons.String(), "retry", a.isRetry)
 }
 
 // countSince counts a message, and records its delay since the log entry. since is 0 without one.

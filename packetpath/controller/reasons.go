@@ -1,6 +1,9 @@
 package controller
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 // reason is why a device gets a push. Every push has at least one.
 type reason uint8
@@ -97,6 +100,15 @@ func (s reasonSet) all(yield func(reason) bool) {
 			return
 		}
 	}
+}
+
+// String returns the names of the reasons, with commas between them.
+func (s reasonSet) String() string {
+	var names []string
+	for r := range s.all {
+		names = append(names, schedules[r].name)
+	}
+	return strings.Join(names, ",")
 }
 
 // leading returns the reason whose priority and retries apply: the most urgent one that has retries, or else the first one.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"net/netip"
@@ -30,12 +31,10 @@ const (
 	// switchWithin is how long after a change of its gateway a device may lose the route: a member that does not know its routes switches
 	// it for 66 s, and may do so when the last push of that time arrives.
 	switchWithin = 75 * time.Second
-	// pushWithin is how long after its cause a push may come: it may wait for a request, and is then retried.
-	pushWithin = 3 * time.Minute
-	// renewalRetries is how long a member repeats a renewal that the device has not confirmed.
-	renewalRetries = 40 * time.Second
 	// modelLag is how much later than a device the model may learn that a gateway has failed or returned.
 	modelLag = 200 * time.Millisecond
+
+	historyTime = "15:04:05.000"
 )
 
 // deliveryModel knows what each device should have, and why it may get a push. It records each configuration that arrives.
@@ -44,34 +43,39 @@ type deliveryModel struct {
 	rnd  *rand.Rand
 	loss atomic.Int32 // percent, for users
 
-	mu        sync.Mutex // guards the following
-	mtu       uint64
-	via       map[netip.Prefix]netip.Addr
-	switched  map[netip.Prefix][]time.Time
-	causes    map[*laptop][]time.Time
-	restarted time.Time             // when the last restart of a member began
-	renewals  map[*laptop]time.Time // when old certificates were last replaced
-	arrivals  []arrival
-	heldMTU   map[*laptop]uint64
-	history   []string
+	mu            sync.Mutex // guards the following
+	mtu           uint64
+	via           map[netip.Prefix]netip.Addr
+	switched      map[netip.Prefix][]time.Time
+	routingEvents []time.Time             // switches, and changes in the health of a gateway
+	moves         map[*laptop][]time.Time // to another member
+	causes        []*pushCause
+	pushes        []*configPush
+	arrivals      []arrival
+	lostAnswers   map[*laptop][]time.Time // when datagrams of a user were dropped
+	heldMTU       map[*laptop]uint64
+	history       []string
 }
 
 func newDeliveryModel(o *office) *deliveryModel {
 	m := &deliveryModel{
 		office: o, rnd: rand.New(rand.NewPCG(o.seed, 69)), mtu: vl2.DefaultMTU,
 		via:      map[netip.Prefix]netip.Addr{officeSubnet.Target: {}, behindGateways: o.addressOf(o.pi1)},
-		switched: map[netip.Prefix][]time.Time{}, causes: map[*laptop][]time.Time{}, heldMTU: map[*laptop]uint64{},
-		renewals: map[*laptop]time.Time{},
+		switched: map[netip.Prefix][]time.Time{}, lostAnswers: map[*laptop][]time.Time{}, heldMTU: map[*laptop]uint64{},
+		moves: map[*laptop][]time.Time{},
 	}
 	losses := rand.New(rand.NewPCG(o.seed, 70))
 	o.dropAlso(func(from, to netip.Addr) bool {
-		isUser := func(u *laptop) bool { return u.addr.Addr() == from || u.addr.Addr() == to }
-		return slices.ContainsFunc(o.users, isUser) && losses.Int32N(100) < m.loss.Load()
+		i := slices.IndexFunc(o.users, func(u *laptop) bool { return u.addr.Addr() == from || u.addr.Addr() == to })
+		isLost := i >= 0 && losses.Int32N(100) < m.loss.Load()
+		if isLost && o.users[i].addr.Addr() == from {
+			m.noteLostAnswer(o.users[i])
+		}
+		return isLost
 	})
-	m.changeExit()
 	for _, u := range o.users {
 		u.mu.Lock()
-		u.watch = func(config vl2.Dictionary, isPush bool) { m.record(u, config, isPush) }
+		u.watch = func(config vl2.Dictionary, from netip.Addr, isPush bool) { m.record(u, config, from, isPush) }
 		u.mu.Unlock()
 	}
 	o.ending.Go(func() { m.followGateways(o.ctx) })
@@ -83,25 +87,30 @@ func (o *office) addressOf(d *laptop) netip.Addr {
 	return stored.Addresses[0]
 }
 
-// note adds an event to the history. It is a cause of pushes for the given devices.
-func (m *deliveryModel) note(event string, concerns ...*laptop) {
+func (m *deliveryModel) noteLostAnswer(u *laptop) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.history = append(m.history, time.Now().Format(time.TimeOnly)+" "+event)
-	for _, u := range concerns {
-		m.causes[u] = append(m.causes[u], time.Now())
-	}
+	m.lostAnswers[u] = append(m.lostAnswers[u], time.Now())
+}
+
+// note adds an event to the history.
+func (m *deliveryModel) note(event string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.history = append(m.history, time.Now().Format(historyTime)+" "+event)
 }
 
 func (m *deliveryModel) setVia(target netip.Prefix, via netip.Addr) {
-	m.note(fmt.Sprint(target, " via ", via), m.users...)
+	m.note(fmt.Sprint(target, " via ", via))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.via[target], m.switched[target] = via, append(m.switched[target], time.Now())
+	m.routingEvents = append(m.routingEvents, time.Now())
 }
 
-// followGateways takes the gateway of the LAN from the leader.
+// followGateways takes the gateway of the LAN and the health of both from the leader.
 func (m *deliveryModel) followGateways(ctx context.Context) {
+	var lastHealth string
 	for last := m.addressOf(m.pi1); wait.For(ctx, modelLag); {
 		for _, h := range m.hosts {
 			running := h.running()
@@ -114,6 +123,14 @@ func (m *deliveryModel) followGateways(ctx context.Context) {
 				m.setVia(behindGateways, next)
 				last = next
 			}
+			gateways := running.networks.Admin().Gateways()
+			if health := gateways[0].State + ", " + gateways[1].State; health != lastHealth {
+				m.note("the gateways are " + health)
+				m.mu.Lock()
+				m.routingEvents = append(m.routingEvents, time.Now())
+				m.mu.Unlock()
+				lastHealth = health
+			}
 		}
 	}
 }
@@ -122,22 +139,17 @@ func (m *deliveryModel) followGateways(ctx context.Context) {
 type arrival struct {
 	at     time.Time
 	device *laptop
+	from   netip.Addr
 	isPush bool
 	lost   []netip.Prefix // routes that it has taken away, although they were right
-
-	isRenewal bool // of certificates that have become old, or a retry of that
 }
 
 // record is called with the lock of the device held.
-func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
+func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, from netip.Addr, isPush bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.heldMTU[u] = config.Uint("mtu")
-	a := arrival{at: time.Now(), device: u, isPush: isPush}
-	if m.isDueForRenewal(u) { // the answer to a request may also overtake such a push
-		m.renewals[u] = a.at
-	}
-	a.isRenewal = a.at.Sub(m.renewals[u]) <= renewalRetries
+	a := arrival{at: time.Now(), device: u, from: from, isPush: isPush}
 	next := kernelRoutes{via: u.routes.via}
 	next.configure(config)
 	// A request names its routes only by a digest. So a member cannot tell which of them are stale, and removes all.
@@ -148,47 +160,44 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, isPush bool) {
 			a.lost = append(a.lost, target)
 		}
 		if !stays && u.routes.isNextHop(via) {
-			m.Errorf("%s: device %d loses its route to %s, although it has a next hop", a.at.Format(time.TimeOnly), u.n, target)
+			m.Errorf("%s: device %d loses its route to %s, although it has a next hop", a.at.Format(historyTime), u.n, target)
 		}
 	}
 	m.arrivals = append(m.arrivals, a)
 }
 
-// isDueForRenewal reports whether a member may call a device, and find its certificates old. A member calls the devices that have not
-// asked it: after a restart or a failover, or if requests were lost.
-func (m *deliveryModel) isDueForRenewal(u *laptop) bool {
-	isOld := time.Now().UnixMilli()-u.issued > u.window*3/16 // the shortest time for which a member uses a certificate
-	return isOld && (time.Since(m.restarted) <= pushWithin || time.Since(u.last) > time.Minute)
-}
-
-func (m *deliveryModel) judgeArrivals() {
+func (m *deliveryModel) judgeLostRoutes() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, a := range m.arrivals {
-		follows := func(causes []time.Time, within time.Duration) bool {
-			return slices.ContainsFunc(causes, func(cause time.Time) bool { return a.at.Sub(cause) >= -modelLag && a.at.Sub(cause) <= within })
-		}
-		at := a.at.Format(time.TimeOnly)
-		if a.isPush && !a.isRenewal && !follows(m.causes[a.device], pushWithin) {
-			m.Errorf("%s: device %d gets a push without a reason", at, a.device.n)
-		}
 		for _, target := range a.lost {
-			if !follows(m.switched[target], switchWithin) {
+			if !follows(m.switched[target], a.at, switchWithin) {
+				at := a.at.Format(historyTime)
 				m.Errorf("%s: device %d loses its route to %s, although its gateway has not changed", at, a.device.n, target)
 			}
 		}
 	}
-	m.arrivals = nil
+}
+
+// changeFor makes a change that is a reason for a push to some devices.
+func (m *deliveryModel) changeFor(reason string, c fsm.Command, devices ...*laptop) {
+	began := time.Now()
+	m.change(c)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, u := range devices {
+		m.causes = append(m.causes, &pushCause{reason, u, began, time.Now()})
+	}
 }
 
 func (m *deliveryModel) changeNetwork(set network.Fields, to network.Network) {
 	to.ID = m.id
-	m.change(&fsm.Network{Change: network.Change{Set: set, To: to}})
+	m.changeFor("network", &fsm.Network{Change: network.Change{Set: set, To: to}}, m.users...)
 }
 
 func (m *deliveryModel) changeMTU() {
 	mtu := 1300 + m.rnd.Uint64N(1000)
-	m.note(fmt.Sprint("MTU ", mtu), m.users...)
+	m.note(fmt.Sprint("MTU ", mtu))
 	m.mu.Lock()
 	m.mtu = mtu
 	m.mu.Unlock()
@@ -210,9 +219,9 @@ func (m *deliveryModel) step() {
 	case 2:
 		m.changeExit()
 	case 3:
-		m.note(fmt.Sprint("device ", u.n, " is renamed"), u)
+		m.note(fmt.Sprint("device ", u.n, " is renamed"))
 		to := network.Device{Network: m.id, Address: u.id.Address, Name: fmt.Sprint("name", m.rnd.Uint32())}
-		m.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceName, To: to}}})
+		m.changeFor("device", fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceName, To: to}}}, u)
 	case 4:
 		out := m.rnd.IntN(3)
 		m.note(fmt.Sprint("of the gateways, only number ", out, " is unplugged"))
@@ -222,6 +231,9 @@ func (m *deliveryModel) step() {
 		m.restart(h)
 	case 7, 8, 9:
 		m.note(fmt.Sprint("device ", u.n, " moves to ", h.name))
+		m.mu.Lock()
+		m.moves[u] = append(m.moves[u], time.Now())
+		m.mu.Unlock()
 		u.use(h)
 	case 10:
 		m.loss.Store([]int32{0, 0, 10, 30}[m.rnd.IntN(4)])
@@ -232,7 +244,7 @@ func (m *deliveryModel) step() {
 		time.Sleep(time.Duration(m.rnd.IntN(90)) * time.Second)
 		m.changeExit()
 		time.Sleep(time.Duration(m.rnd.IntN(90)) * time.Second)
-		m.note(fmt.Sprint("device ", u.n, " wakes up"), u)
+		m.note(fmt.Sprint("device ", u.n, " wakes up"))
 		m.plug(u, true)
 	}
 }
@@ -245,9 +257,6 @@ func (m *deliveryModel) restart(h *host) {
 		g.use(other)
 	}
 	time.Sleep(time.Second)
-	m.mu.Lock()
-	m.restarted = time.Now()
-	m.mu.Unlock()
 	h.kill()
 	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
 	h.start()
@@ -269,27 +278,48 @@ func (m *deliveryModel) isUpToDate() bool {
 }
 
 // TestDeliveryAgainstModel changes a network while packets are lost, members restart, and devices sleep or change their member. Each
-// device ends with the right configuration. None gets a push without a reason, loses a route whose gateway stays, or loses a next hop.
+// device ends with the right configuration. None gets a push whose reason is not true, loses a route whose gateway stays, or
+// loses a next hop.
 func TestDeliveryAgainstModel(t *testing.T) {
 	long(t)
 	for i := range *worldDeliveries {
 		seed := *worldSeed + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			inWorld(t, seed, 3, []int{amsterdam, frankfurt, paris}, func(w *world) {
-				ctx, cancel := context.WithCancel(w.Context())
-				w.closers = append(w.closers, cancel)
-				m := newDeliveryModel(w.lan(ctx).office())
-				defer m.logHistory()
-				for range 4 {
-					m.round()
-				}
-			})
+			inEmptyWorld(t, seed, runDeliveryModel)
 		})
 	}
 }
 
+func runDeliveryModel(w *world) {
+	var model atomic.Pointer[deliveryModel] // nil until the office is there
+	for _, city := range []int{amsterdam, frankfurt, paris} {
+		h := w.addHost(city)
+		h.prepare = func(by *member) {
+			by.log = slog.New(pushLog{by.log.Handler(), func(values map[string]string) {
+				if m := model.Load(); m != nil {
+					m.recordPush(h, by, values)
+				}
+			}})
+		}
+		h.start()
+		w.until(h.name+" is up", time.Minute, func() bool { return h.running().cluster.Epoch() != 0 })
+	}
+	w.settle()
+	ctx, cancel := context.WithCancel(w.Context())
+	w.closers = append(w.closers, cancel)
+	m := newDeliveryModel(w.lan(ctx).office())
+	model.Store(m)
+	defer m.logHistory()
+	m.changeExit()
+	for range 4 {
+		m.round()
+	}
+	m.judgeLostRoutes()
+	w.Logf("reasons of pushes: %v", m.judgePushes())
+}
+
 func (m *deliveryModel) round() {
-	pauses := []time.Duration{0, 0, 200 * time.Millisecond, 2 * time.Second, 10 * time.Second, 80 * time.Second, pushWithin}
+	pauses := []time.Duration{0, 0, 200 * time.Millisecond, 2 * time.Second, 10 * time.Second, 80 * time.Second, 3 * time.Minute}
 	for range 12 {
 		m.step()
 		time.Sleep(pauses[m.rnd.IntN(len(pauses))])
@@ -300,7 +330,6 @@ func (m *deliveryModel) round() {
 	m.until("every device has the right configuration", 10*time.Second, m.isUpToDate)
 	m.changeMTU()
 	m.until("a change reaches every device by a push", 2*time.Second, m.isUpToDate)
-	m.judgeArrivals()
 }
 
 func (m *deliveryModel) logHistory() {

@@ -174,7 +174,7 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		}
 	case vl1.VerbNetworkConfig:
 		if d.joined != nil {
-			d.joined.heard(p.Payload(), true)
+			d.joined.heard(p.Payload(), from.Addr(), true)
 			d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, confirmationOf(p.Payload())))
 		}
 	case vl1.VerbError:
@@ -196,7 +196,7 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 			delete(d.open, to)
 		}
 		if err == nil && inRe == vl1.VerbNetworkConfigRequest && d.joined != nil {
-			d.joined.heard(body, false)
+			d.joined.heard(body, from.Addr(), false)
 		}
 		if !d.last.IsZero() {
 			d.gap = max(d.gap, now.Sub(d.last))

@@ -27,6 +27,8 @@ type laptop struct {
 	membership       client.Membership
 	issued, window   int64 // the times in its certificate of membership that other devices compare, ms
 	renewed, refused int
+	called           time.Time     // when a member last asked for that certificate
+	presented        int64         // the value of issued at that time
 	last             time.Time     // when the last configuration arrived
 	longest          time.Duration // longest time between two configurations
 	configured       int64         // time of the configuration, ms
@@ -34,9 +36,9 @@ type laptop struct {
 	lowBandwidth     bool          // it asks only every 64 minutes
 	revision         uint64        // of the configuration
 	routes           kernelRoutes
-	forwards         bool                                     // the hosts behind it answer pings
-	os               string                                   // as its requests name it; "": they name none
-	watch            func(config vl2.Dictionary, isPush bool) // is called before a configuration is applied; may be nil
+	forwards         bool                                                      // the hosts behind it answer pings
+	os               string                                                    // as its requests name it; "": they name none
+	watch            func(config vl2.Dictionary, from netip.Addr, isPush bool) // is called before a configuration is applied; may be nil
 }
 
 // heardError processes an ERROR from the controller.
@@ -44,15 +46,16 @@ func (l *laptop) heardError(code vl1.ErrorCode) {
 	if code != vl1.ErrorNeedMembership {
 		l.refused++
 	} else if l.membership.Certificate() != nil {
+		l.called, l.presented = time.Now(), l.issued
 		l.send(append(l.packet(vl1.VerbNetworkCredentials), l.membership.Credentials()...), vl1.SuiteSalsa)
 	}
 }
 
 // heard processes an answer or a push from the controller.
-func (l *laptop) heard(chunk []byte, isPush bool) {
+func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 	config := vl2.Dictionary(chunk[10 : 10+binary.BigEndian.Uint16(chunk[8:])])
 	if l.watch != nil {
-		l.watch(config, isPush)
+		l.watch(config, from, isPush)
 	}
 	l.membership.Configure(slices.Clone(config))
 	l.revision = config.Uint("r")
