@@ -19,8 +19,9 @@ import (
 // faultDealer makes random things go wrong in an office whose gateways are exit nodes, too. Each fault is repaired before the next one.
 type faultDealer struct {
 	*office
-	rnd     *rand.Rand
-	userIPs string
+	rnd *rand.Rand
+
+	hasRestartedGateway bool // since the users last reached the internet
 }
 
 // last lets a fault last for a random time, which is often enough for a switch.
@@ -68,9 +69,8 @@ func (d *faultDealer) restartGateways() {
 		d.killClient(c)
 		d.last()
 		c.start(d.planet)
-		// A restarted client has other ports. Its peers use their dead paths for up to four minutes, unless it contacts them.
 		c.until("%s listnetworks | grep ' OK '", c.cli())
-		c.try("for ip in %s; do ping -c 1 -W 2 $ip & done; wait", d.userIPs)
+		d.hasRestartedGateway = true
 	}
 }
 
@@ -149,6 +149,18 @@ func (d *faultDealer) deal() string {
 	return f.kind
 }
 
+// awaitUsers waits until a command succeeds on both users. It accepts only the failure of [TestGatewayRestartStrandsUsers].
+func (d *faultDealer) awaitUsers(reach string) {
+	d.Helper()
+	for _, user := range []*container{d.laptop, d.tablet} {
+		if d.hasRestartedGateway && d.isStranded(user, reach, d.pi1, d.pi2) {
+			d.Logf("figure: known failure %s", strandsUsers)
+		}
+		user.until("%s", reach)
+	}
+	d.hasRestartedGateway = false
+}
+
 // logDevicesIfFailed shows the state of the devices. It is deferred, because their processes end before a cleanup runs.
 func (o *office) logDevicesIfFailed() {
 	if !o.Failed() {
@@ -210,7 +222,7 @@ func TestExitNodeNeverLeaks(t *testing.T) {
 			procs.StartTest(t, c.command("exec ping -n -q -i 0.05 "+webIP))
 		}
 		faults, seed := numberFromEnv(t, "ROOTD_GATEWAY_FAULTS", 10), numberFromEnv(t, "ROOTD_GATEWAY_SEED", 1)
-		d := &faultDealer{o, rand.New(rand.NewPCG(uint64(seed), 72)), o.addressOf(o.laptop) + " " + o.addressOf(o.tablet)}
+		d := &faultDealer{office: o, rnd: rand.New(rand.NewPCG(uint64(seed), 72))}
 		defer o.logDevicesIfFailed()
 		kinds, began := map[string]int{}, time.Now()
 		for i := 1; i <= faults; i++ {
@@ -222,10 +234,8 @@ func TestExitNodeNeverLeaks(t *testing.T) {
 					t.Fatalf("%d packets have left directly", n)
 				}
 			}
-			for _, c := range users {
-				if i%25 == 0 || i == faults { // a dead network leaks nothing either
-					c.until("%s", ping)
-				}
+			if i%25 == 0 || i == faults { // a dead network leaks nothing either
+				d.awaitUsers(ping)
 			}
 		}
 		t.Logf("figure: no packet left directly in %d faults and %s: %v", faults, time.Since(began).Round(time.Second), kinds)
@@ -296,7 +306,7 @@ func TestGatewayWithoutCluster(t *testing.T) {
 		gateway, _ := o.usedBy(o.laptop)
 		o.awaitGateway(gateway)
 		for _, c := range []*container{o.laptop, o.tablet} {
-			c.until("ping -c 1 -W 1 %s; %s peers | grep '^%s .* DIRECT '", printerIP, c.cli(), gateway.address)
+			c.until("ping -c 1 -W 1 %s; %s", printerIP, hasDirectPath(c, gateway))
 		}
 		end := o.pingPrinter(200 * time.Millisecond)
 		for _, m := range o.members {
