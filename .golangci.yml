@@ -75,10 +75,12 @@ linters:
             - pkg: io/ioutil
               desc: use io and os
         testing:
-          files: ["!$test", "!**/cmd/internal/lab/rig/*.go"]
+          files: ["!$test", "!**/cmd/internal/lab/rig/*.go", "!**/internal/roottest/*.go"]
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
+            - {pkg: github.com/rootd/rootd/internal/devicetest, desc: "only for tests"}
+            - {pkg: github.com/rootd/rootd/internal/roottest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/scripts/testenv, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/lab/rig, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/records/recordstest, desc: "only for tests"}
@@ -86,7 +88,7 @@ linters:
             - {pkg: github.com/rootd/rootd/transport/mux/muxtest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/transport/udp/udptest, desc: "only for tests"}
         raft: # only the state machine, replication and snapshot code may import Raft
-          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/internal/daemon/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go", "!**/logtest/*.go"]
+          files: ["!**/fsm/**", "!**/snapshot/**", "!**/cmd/internal/daemon/**", "!**/packetpath/**_test.go", "!**/cmd/**/*_test.go", "!**/recordstest/*.go", "!**/logtest/*.go", "!**/roottest/*.go"]
           deny:
             - pkg: github.com/hashicorp/raft
               desc: only fsm, snapshot (and cmd/internal/daemon, which wires them)

@@ -2,21 +2,18 @@ package packetpath_test
 
 import (
 	"cmp"
-	"context"
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/internal/roottest"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -30,14 +27,14 @@ func authorize(a vl1.Address, yes bool) fsm.Devices {
 // A refused device gets answers only to HELLO, ECHO and WHOIS. Once it is authorized in a network, all members relay to it at once.
 func TestRefusedDevices(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
-		l.apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
+		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
 		a := l.clientAt(0, 1, "192.0.2.7:40000")
-		l.apply(authorize(a.id.Address, true))
-		l.apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
+		l.Apply(authorize(a.ID.Address, true))
+		l.Apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
 		a.attach()
 		b, far := l.clientAt(0, 2, "192.0.2.8:40000").attach(), l.clientAt(1, 3, "192.0.2.9:40000")
-		l.apply(authorize(far.id.Address, true))
+		l.Apply(authorize(far.ID.Address, true))
 		far.attach()
 		dropped := func(from, to *client) {
 			t.Helper()
@@ -55,16 +52,16 @@ func TestRefusedDevices(t *testing.T) {
 		if n := l.fsm.View().State().Peers; n != 2 {
 			t.Errorf("the log has %d peers, not those that are allowed", n)
 		}
-		id := b.send(vl1.AppendWhois(b.packet(vl1.VerbWhois), a.id.Address))
+		id := b.send(vl1.AppendWhois(b.Packet(vl1.VerbWhois), a.ID.Address))
 		b.ok(vl1.VerbWhois, id)
-		b.ok(vl1.VerbEcho, b.send(b.packet(vl1.VerbEcho)))
-		b.send(append(b.packet(vl1.VerbMulticastLike), make([]byte, 18)...))
+		b.ok(vl1.VerbEcho, b.send(b.Packet(vl1.VerbEcho)))
+		b.send(append(b.Packet(vl1.VerbMulticastLike), make([]byte, 18)...))
 		b.silence()
 		if s := l.root.Stats(); s.Refused != 1 || s.Groups.Pairs != 0 {
 			t.Errorf("%d refused devices, %d subscriptions", s.Refused, s.Groups.Pairs)
 		}
 
-		l.apply(authorize(b.id.Address, true))
+		l.Apply(authorize(b.ID.Address, true))
 		a.raw(frame(a, b, 1))
 		if b.next() == nil {
 			t.Error("nothing is relayed to a device that is allowed again")
@@ -74,13 +71,13 @@ func TestRefusedDevices(t *testing.T) {
 		if b.next() == nil || l.root.Stats().Refused != 0 {
 			t.Error("another member does not know a device that is allowed again")
 		}
-		if got := l.root.Relaying(); !slices.Equal(got, []vl1.Address{b.id.Address}) {
+		if got := l.root.Relaying(); !slices.Equal(got, []vl1.Address{b.ID.Address}) {
 			t.Errorf("relaying now: %v", got)
 		}
-		l.apply(authorize(b.id.Address, false))
+		l.Apply(authorize(b.ID.Address, false))
 		dropped(a, b)
 		dropped(b, a)
-		l.apply(&fsm.SetAccess{SetMode: true})
+		l.Apply(&fsm.SetAccess{SetMode: true})
 		b.raw(frame(b, a, 1))
 		if a.next() == nil {
 			t.Error("nothing is relayed although the root is open to everybody")
@@ -92,28 +89,18 @@ func TestRefusedDevices(t *testing.T) {
 // device is a client on a real socket.
 type device struct {
 	*testing.T
-	id   *vl1.SecretIdentity
-	root *vl1.SecretIdentity
-	key  vl1.Key
+	*devicetest.Device
 	conn *net.UDPConn
 }
 
-func newDevice(t *testing.T, n int, root *vl1.SecretIdentity, at netip.AddrPort) *device {
+func newDevice(t *testing.T, d *devicetest.Device, at netip.AddrPort) *device {
 	t.Helper()
-	d := &device{T: t, id: identity(t, n), root: root}
-	var err error
-	if d.key, err = d.id.Agree(&root.Key); err != nil {
+	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(at))
+	if err != nil {
 		t.Fatal(err)
 	}
-	if d.conn, err = net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(at)); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = d.conn.Close() })
-	return d
-}
-
-func (d *device) packet(to *vl1.Identity, v vl1.Verb) vl1.Packet {
-	return vl1.NewPacket(make([]byte, 0, vl1.MaxPacket), randomID(), to.Address, d.id.Address, v)
+	t.Cleanup(func() { _ = conn.Close() })
+	return &device{t, d, conn}
 }
 
 func (d *device) write(b []byte) {
@@ -135,70 +122,30 @@ func (d *device) read() vl1.Packet {
 
 // attach proves to the root that the device receives.
 func (d *device) attach() {
-	h := vl1.Hello{Protocol: 12, Major: 1, Minor: 14, Identity: d.id.Identity, HasPlanet: true, PlanetID: 1, PlanetTimestamp: 1, SentTo: netip.MustParseAddrPort("127.0.0.1:1")}
-	p := vl1.AppendHello(d.packet(&d.root.Identity, vl1.VerbHello), &h, &d.key)
-	vl1.Armor(p, &d.key, vl1.SuitePoly1305)
-	d.write(p)
+	root := d.conn.RemoteAddr().(*net.UDPAddr).AddrPort()
+	d.write(d.Hello(root))
 	for {
-		p := d.read()
-		if vl1.Dearmor(p, &d.key) != nil || p.Verb() != vl1.VerbEcho {
-			continue
+		if p, _ := d.Hear(d.read(), root, d.write); p == nil {
+			return
 		}
-		ok := vl1.AppendOKEcho(d.packet(&d.root.Identity, vl1.VerbOK), p.ID(), p.Payload())
-		vl1.Armor(ok, &d.key, vl1.SuiteSalsa)
-		d.write(ok)
-		return
 	}
 }
 
 // The access rules change constantly, under load and on real sockets. Two devices that every setting allows lose no packet.
 func TestAccessChangesUnderLoad(t *testing.T) {
-	self, machine := identity(t, 0), func() *fsm.FSM {
-		f, err := fsm.New(fsm.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		return f
-	}()
-	index := uint64(0)
-	apply := func(c fsm.Command) {
-		index++
-		b, err := fsm.Encode(c)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		fsm.Stamp(b, time.Now().UnixMilli())
-		if r := machine.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: b}).(fsm.Response); r.Err != nil {
-			t.Error(r.Err)
-		}
-	}
-	apply(&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: self.Identity, Created: 1})
-	sockets, err := packetpath.Listen([]netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}, 1, udp.Listen, udp.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	root := packetpath.New(packetpath.Options{
-		Sockets: sockets, Identity: self, View: machine.View(), Sink: nowhere{}, Groups: packetpath.NewGroupTable(packetpath.GroupLimits{}), Limits: packetpath.DefaultLimits(),
-	})
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := root.Run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
-	defer running.Wait()
-	defer cancel()
-
-	at := sockets.Addrs()[0]
-	a, b, refused := newDevice(t, 1, self, at), newDevice(t, 2, self, at), newDevice(t, 3, self, at)
+	c := roottest.New(t, 1)
+	m := c.Members[0]
+	m.UseLoopback()
+	m.Announce()
+	m.Start(nil, nil)
+	root, apply := m.Root, c.Apply
+	a, b, refused := newDevice(t, c.Device(1), m.V4), newDevice(t, c.Device(2), m.V4), newDevice(t, c.Device(3), m.V4)
 	for _, d := range []*device{a, b, refused} {
 		d.attach()
 	}
 	for _, d := range []*device{a, b, refused} {
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
-			if p, _ := root.Peer(d.id.Address); p.Reachable {
+			if p, _ := root.Peer(d.ID.Address); p.Reachable {
 				break
 			} else if time.Now().After(deadline) {
 				t.Fatal("a device is not reachable")
@@ -206,9 +153,9 @@ func TestAccessChangesUnderLoad(t *testing.T) {
 		}
 	}
 	apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
-	apply(authorize(a.id.Address, true))
-	apply(authorize(b.id.Address, true))
-	rules := []fsm.AccessRule{{Address: a.id.Address, Verdict: fsm.AccessAllow}, {Address: b.id.Address, Verdict: fsm.AccessAllow}}
+	apply(authorize(a.ID.Address, true))
+	apply(authorize(b.ID.Address, true))
+	rules := []fsm.AccessRule{{Address: a.ID.Address, Verdict: fsm.AccessAllow}, {Address: b.ID.Address, Verdict: fsm.AccessAllow}}
 	slices.SortFunc(rules, func(x, y fsm.AccessRule) int { return cmp.Compare(x.Address, y.Address) })
 	apply(&fsm.SetAccess{Rules: rules})
 	const rounds, burst = 60, 10
@@ -236,21 +183,17 @@ func TestAccessChangesUnderLoad(t *testing.T) {
 }
 
 func frameBetween(from, to *device) vl1.Packet {
-	return append(from.packet(&to.id.Identity, vl1.VerbFrame), make([]byte, 1000)...)
+	return append(from.PacketTo(to.ID.Address, vl1.VerbFrame), make([]byte, 1000)...)
 }
-
-type nowhere struct{}
-
-func (nowhere) Offer([]fsm.Observation) {}
 
 // On an open root, the guest rate limits relays to guests only.
 func TestGuestsAreSlower(t *testing.T) {
 	inCluster(t, 1, nil, func(l *lab) {
-		l.apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
+		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
 		mine, allowed, guest := l.clientAt(0, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000"), l.clientAt(0, 3, "192.0.2.9:40000")
-		l.apply(authorize(mine.id.Address, true))
-		l.apply(&fsm.SetAccess{Rules: []fsm.AccessRule{{Address: allowed.id.Address, Verdict: fsm.AccessAllow}}})
+		l.Apply(authorize(mine.ID.Address, true))
+		l.Apply(&fsm.SetAccess{Rules: []fsm.AccessRule{{Address: allowed.ID.Address, Verdict: fsm.AccessAllow}}})
 		for _, c := range []*client{mine, allowed, guest} {
 			c.attach()
 		}
@@ -264,7 +207,7 @@ func TestGuestsAreSlower(t *testing.T) {
 		if n := limited(mine, guest); n != 0 {
 			t.Errorf("%d packets to a guest were dropped without a limit", n)
 		}
-		l.apply(&fsm.Set{Key: "guest_relay_rate", Value: "1"})
+		l.Apply(&fsm.Set{Key: "guest_relay_rate", Value: "1"})
 		time.Sleep(time.Second)
 		if n := limited(mine, guest); n == 0 || n == 100 {
 			t.Errorf("%d of 100 packets to a guest were dropped", n)

@@ -1,12 +1,14 @@
 package packetpath_test
 
 import (
+	"math/rand/v2"
 	"net/netip"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -44,8 +46,8 @@ func TestHelloInExtendedArmor(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000")
 		for range 2 { // first as an unknown peer, then as a known one
-			h := c.helloMessage()
-			p, err := vl1.ArmorExtended(vl1.AppendHello(c.packet(vl1.VerbHello), &h, &c.key), &c.key, &c.self.Key, ephemeral(t))
+			h := *c.HelloMessage(c.rootAddr())
+			p, err := vl1.ArmorExtended(vl1.AppendHello(c.Packet(vl1.VerbHello), &h, &c.Key), &c.Key, &c.Root.Key, ephemeral(t))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,9 +66,9 @@ func TestHelloEncryptedAsOtherPackets(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		for _, suite := range []vl1.Suite{vl1.SuiteSalsa, vl1.SuiteAES} {
-			h := c.helloMessage()
-			p := vl1.AppendHello(c.packet(vl1.VerbHello), &h, &c.key)
-			vl1.Armor(p, &c.key, suite)
+			h := *c.HelloMessage(c.rootAddr())
+			p := vl1.AppendHello(c.Packet(vl1.VerbHello), &h, &c.Key)
+			vl1.Armor(p, &c.Key, suite)
 			c.raw(p)
 			c.okHello(p.ID())
 			time.Sleep(2 * time.Second)
@@ -83,35 +85,35 @@ func TestHelloThatMustMeetSilence(t *testing.T) {
 		},
 		"protocol 3": func(c *client) vl1.Packet { return c.helloPacket(func(h *vl1.Hello) { h.Protocol = 3 }) },
 		"address of another": func(c *client) vl1.Packet {
-			h := c.helloMessage()
-			p := vl1.NewPacket(nil, randomID(), c.self.Address, 0x1234567890, vl1.VerbHello)
-			p = vl1.AppendHello(p, &h, &c.key)
-			vl1.Armor(p, &c.key, vl1.SuitePoly1305)
+			h := *c.HelloMessage(c.rootAddr())
+			p := vl1.NewPacket(nil, rand.Uint64(), c.Root.Address, 0x1234567890, vl1.VerbHello)
+			p = vl1.AppendHello(p, &h, &c.Key)
+			vl1.Armor(p, &c.Key, vl1.SuitePoly1305)
 			return p
 		},
 		"identity that does not validate": func(c *client) vl1.Packet {
-			bad := c.id.Identity
+			bad := c.ID.Identity
 			bad.Address++
-			h := c.helloMessage()
+			h := *c.HelloMessage(c.rootAddr())
 			h.Identity = bad
-			p := vl1.NewPacket(nil, randomID(), c.self.Address, bad.Address, vl1.VerbHello)
-			p = vl1.AppendHello(p, &h, &c.key)
-			vl1.Armor(p, &c.key, vl1.SuitePoly1305)
+			p := vl1.NewPacket(nil, rand.Uint64(), c.Root.Address, bad.Address, vl1.VerbHello)
+			p = vl1.AppendHello(p, &h, &c.Key)
+			vl1.Armor(p, &c.Key, vl1.SuitePoly1305)
 			return p
 		},
 		"cut short": func(c *client) vl1.Packet { return c.helloPacket(nil)[:100] },
 		"another verb in suite 0": func(c *client) vl1.Packet {
-			p := c.packet(vl1.VerbEcho)
-			vl1.Armor(p, &c.key, vl1.SuitePoly1305)
+			p := c.Packet(vl1.VerbEcho)
+			vl1.Armor(p, &c.Key, vl1.SuitePoly1305)
 			return p
 		},
 		"trusted path": func(c *client) vl1.Packet {
-			p := c.packet(vl1.VerbEcho)
+			p := c.Packet(vl1.VerbEcho)
 			p[18] |= 2 << 3
 			return p
 		},
 		"from the root itself": func(c *client) vl1.Packet {
-			return vl1.NewPacket(nil, randomID(), c.self.Address, c.self.Address, vl1.VerbHello)
+			return vl1.NewPacket(nil, rand.Uint64(), c.Root.Address, c.Root.Address, vl1.VerbHello)
 		},
 	}
 	for name, make := range cases {
@@ -131,7 +133,7 @@ func TestHelloThatMustMeetSilence(t *testing.T) {
 					if n := l.count(packetpath.NewcomersAccepted); known && n != 1 || !known && n != 0 {
 						t.Errorf("accepted %d identities", n)
 					}
-					if p, ok := l.root.Peer(c.id.Address); ok != known || known && len(p.Paths) != 1 {
+					if p, ok := l.root.Peer(c.ID.Address); ok != known || known && len(p.Paths) != 1 {
 						t.Errorf("peer = %+v, %v", p, ok)
 					}
 				})
@@ -142,10 +144,10 @@ func TestHelloThatMustMeetSilence(t *testing.T) {
 
 func TestAddressCollision(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
-		holder := identity(t, 2)
+		holder := devicetest.Identity(t, 2)
 		c := l.client(1, "192.0.2.7:40000")
 		// The log has another identity for the address of the client.
-		other := vl1.Identity{Address: c.id.Address, Key: holder.Key}
+		other := vl1.Identity{Address: c.ID.Address, Key: holder.Key}
 		l.know(other)
 		p := c.helloPacket(nil)
 		c.raw(p)
@@ -166,12 +168,12 @@ func TestAddressCollision(t *testing.T) {
 		}
 		// A new peer with an invalid identity gets no answer.
 		bad := l.client(3, "198.51.100.1:1")
-		l.know(vl1.Identity{Address: bad.id.Address + 1, Key: holder.Key})
-		h := bad.helloMessage()
+		l.know(vl1.Identity{Address: bad.ID.Address + 1, Key: holder.Key})
+		h := *bad.HelloMessage(bad.rootAddr())
 		h.Identity.Address++
-		q := vl1.NewPacket(nil, randomID(), l.self.Address, h.Identity.Address, vl1.VerbHello)
-		q = vl1.AppendHello(q, &h, &bad.key)
-		vl1.Armor(q, &bad.key, vl1.SuitePoly1305)
+		q := vl1.NewPacket(nil, rand.Uint64(), l.Self.Address, h.Identity.Address, vl1.VerbHello)
+		q = vl1.AppendHello(q, &h, &bad.Key)
+		vl1.Armor(q, &bad.Key, vl1.SuitePoly1305)
 		bad.raw(q)
 		bad.silence()
 	})
@@ -181,7 +183,7 @@ func TestNewcomerIsKnownToTheLog(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		var rec table.Record
-		if !l.fsm.View().Peer(c.id.Address, &rec) || rec.Key != c.id.Key || rec.V4 != c.addr {
+		if !l.fsm.View().Peer(c.ID.Address, &rec) || rec.Key != c.ID.Key || rec.V4 != c.addr {
 			t.Errorf("the log has %+v", rec)
 		}
 	})
@@ -202,11 +204,11 @@ func TestProbesAreAnsweredAndForgotten(t *testing.T) {
 		}
 		c.silence()
 		var rec table.Record
-		if l.fsm.View().Peer(c.id.Address, &rec) {
+		if l.fsm.View().Peer(c.ID.Address, &rec) {
 			t.Errorf("the log has %+v", rec)
 		}
 		c.attach()
-		if !l.fsm.View().Peer(c.id.Address, &rec) {
+		if !l.fsm.View().Peer(c.ID.Address, &rec) {
 			t.Error("a client is not known because it greeted as a probe before")
 		}
 		if ok := c.okHello(c.hello(nil)); ok.Report != nil {
@@ -228,7 +230,7 @@ func TestPathIsConfirmedBeforeItIsBelieved(t *testing.T) {
 		if bytes == 0 || bytes > len(p) {
 			t.Errorf("answered %d bytes with %d", len(p), bytes)
 		}
-		w := vl1.AppendWhois(c.packet(vl1.VerbWhois), c.self.Address)
+		w := vl1.AppendWhois(c.Packet(vl1.VerbWhois), c.Root.Address)
 		c.send(w)
 		bytes = 0
 		for b, _ := c.datagram(); b != nil; b, _ = c.datagram() {
@@ -242,7 +244,7 @@ func TestPathIsConfirmedBeforeItIsBelieved(t *testing.T) {
 		}
 		// And nothing is relayed to it.
 		d := l.client(2, "192.0.2.8:40000").attach()
-		d.raw(vl1.NewPacket(nil, randomID(), c.id.Address, d.id.Address, vl1.VerbFrame))
+		d.raw(vl1.NewPacket(nil, rand.Uint64(), c.ID.Address, d.ID.Address, vl1.VerbFrame))
 		if b, _ := c.datagram(); b != nil {
 			t.Errorf("%d bytes relayed to an unconfirmed path", len(b))
 		}
@@ -266,8 +268,8 @@ func TestReplayDoesNotMoveAPeer(t *testing.T) {
 			time.Sleep(3 * time.Second)
 		}
 		d := l.client(2, "192.0.2.8:40000").attach()
-		d.raw(vl1.NewPacket(nil, randomID(), c.id.Address, d.id.Address, vl1.VerbFrame))
-		if p := c.next(); p == nil || p.Source() != d.id.Address {
+		d.raw(vl1.NewPacket(nil, rand.Uint64(), c.ID.Address, d.ID.Address, vl1.VerbFrame))
+		if p := c.next(); p == nil || p.Source() != d.ID.Address {
 			t.Errorf("the packet did not reach the peer: %v", p)
 		}
 		if thief.confirmed() {
@@ -281,8 +283,8 @@ func TestRoamingMovesAPeerAtOnce(t *testing.T) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		moved := c.from("198.51.100.9:555").attach()
 		d := l.client(2, "192.0.2.8:40000").attach()
-		d.raw(vl1.NewPacket(nil, randomID(), c.id.Address, d.id.Address, vl1.VerbFrame))
-		if p := moved.next(); p == nil || p.Source() != d.id.Address {
+		d.raw(vl1.NewPacket(nil, rand.Uint64(), c.ID.Address, d.ID.Address, vl1.VerbFrame))
+		if p := moved.next(); p == nil || p.Source() != d.ID.Address {
 			t.Errorf("the packet did not follow the peer: %v", p)
 		}
 	})
@@ -297,7 +299,7 @@ func TestHelloWithHopsBindsNoPath(t *testing.T) {
 		relay.raw(p)
 		relay.okHello(p.ID())
 		relay.silence()
-		if p, ok := l.root.Peer(c.id.Address); !ok || len(p.Paths) != 0 {
+		if p, ok := l.root.Peer(c.ID.Address); !ok || len(p.Paths) != 0 {
 			t.Errorf("peer = %+v, %v", p, ok)
 		}
 	})
@@ -351,12 +353,12 @@ func TestUnknownIdentitiesAreLimitedPerPrefix(t *testing.T) {
 func TestKnownPeerOfTheLogNeedsNoHello(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000")
-		l.know(c.id.Identity)
-		c.send(c.packet(vl1.VerbNop)) // the first packet at this root is not a HELLO
+		l.know(c.ID.Identity)
+		c.send(c.Packet(vl1.VerbNop)) // the first packet at this root is not a HELLO
 		if c.silence(); !c.confirmed() {
 			t.Error("the path was not confirmed")
 		}
-		id := c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), l.self.Address))
+		id := c.send(vl1.AppendWhois(c.Packet(vl1.VerbWhois), l.Self.Address))
 		c.ok(vl1.VerbWhois, id)
 		if n := l.count(packetpath.NewcomersQueued); n != 0 {
 			t.Errorf("%d validations of a known identity", n)
@@ -368,16 +370,16 @@ func TestOnlyTheMemberInTheLogKeepsAClientWarm(t *testing.T) {
 	inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
 		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
 		// The other member has taken it at the same time, and its entry was the later one.
-		seen := l.nodes[0].root.Stats().Counters[packetpath.KeepWarmSent]
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 2, Epoch: 1, V4: c.addr}})
+		seen := l.nodes[0].Root.Stats().Counters[packetpath.KeepWarmSent]
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Member: 2, Epoch: 1, V4: c.addr}})
 		time.Sleep(time.Second)
-		out := l.nodes[0].root.NewMessenger()
-		out.Ask(c.id.Address)
+		out := l.nodes[0].Root.NewMessenger()
+		out.Ask(c.ID.Address)
 		out.Flush()
 		for began := time.Now(); time.Since(began) < time.Minute; {
 			c.next()
 		}
-		if sent := l.nodes[0].root.Stats().Counters[packetpath.KeepWarmSent] - seen; sent != 0 {
+		if sent := l.nodes[0].Root.Stats().Counters[packetpath.KeepWarmSent] - seen; sent != 0 {
 			t.Errorf("%d keep-alives from the member that the log does not name", sent)
 		}
 	})
@@ -420,7 +422,7 @@ func TestRepliesLeaveFromTheAddressThatWasAsked(t *testing.T) {
 }
 
 func FuzzDatagram(f *testing.F) {
-	self, peer := identity(f, 0), identity(f, 1)
+	self, peer := devicetest.Identity(f, 0), devicetest.Identity(f, 1)
 	key, err := peer.Agree(&self.Key)
 	if err != nil {
 		f.Fatal(err)
@@ -443,8 +445,8 @@ func FuzzDatagram(f *testing.F) {
 			c.raw(b)
 			c.datagram()
 			// The same with an authentic packet of a known peer.
-			l.know(c.id.Identity)
-			c.send(append(c.packet(vl1.Verb(verb)%vl1.NumVerbs), b[:min(len(b), 9000)]...))
+			l.know(c.ID.Identity)
+			c.send(append(c.Packet(vl1.Verb(verb)%vl1.NumVerbs), b[:min(len(b), 9000)]...))
 			c.datagram()
 		})
 	})
@@ -474,7 +476,7 @@ func TestClientWithoutEcho(t *testing.T) {
 					bytes += len(p)
 					switch p.Verb() {
 					case vl1.VerbWhois:
-						if list, err := vl1.DecodeWhois(p); err != nil || list.Len() != 1 || list.At(0) != c.self.Address {
+						if list, err := vl1.DecodeWhois(p); err != nil || list.Len() != 1 || list.At(0) != c.Root.Address {
 							t.Errorf("WHOIS of %v, %v", list, err)
 						}
 						asked = p.ID()
@@ -487,12 +489,12 @@ func TestClientWithoutEcho(t *testing.T) {
 					t.Fatalf("answered %d bytes with %d", len(hello), bytes)
 				}
 				answer := func(c *client, id uint64) {
-					c.send(vl1.AppendOKWhois(c.packet(vl1.VerbOK), id, &c.self.Identity))
+					c.send(vl1.AppendOKWhois(c.Packet(vl1.VerbOK), id, &c.Root))
 				}
 				relayed := func() bool {
-					d.raw(vl1.NewPacket(nil, randomID(), c.id.Address, d.id.Address, vl1.VerbFrame))
+					d.raw(vl1.NewPacket(nil, rand.Uint64(), c.ID.Address, d.ID.Address, vl1.VerbFrame))
 					for p := c.next(); p != nil; p = c.next() {
-						if p.Source() == d.id.Address {
+						if p.Source() == d.ID.Address {
 							return true
 						}
 					}

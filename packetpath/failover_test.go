@@ -25,7 +25,7 @@ var otherRoot = netip.MustParseAddrPort("10.0.9.9:9993")
 // rescuers starts a failover at each member. The planet lists all members. It returns the socket of the other root.
 func (l *lab) rescuers() udp.Conn {
 	l.Helper()
-	other, err := l.net.Listen(otherRoot, udp.Options{})
+	other, err := l.Net.Listen(otherRoot, udp.Options{})
 	if err != nil {
 		l.Fatal(err)
 	}
@@ -39,17 +39,17 @@ func (l *lab) rescue(via []netip.AddrPort) {
 	l.Helper()
 	var endpoints []netip.AddrPort
 	for _, n := range l.nodes {
-		endpoints = append(endpoints, n.v4, n.v6)
+		endpoints = append(endpoints, n.V4, n.V6)
 	}
 	w := &vl1.World{
-		Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
-		Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: endpoints}},
+		Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(),
+		Roots: []vl1.Root{{Identity: l.Self.Identity, Endpoints: endpoints}},
 	}
-	w.Sign(l.signs)
-	l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+	w.Sign(l.PlanetKey)
+	l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 	for _, n := range l.nodes {
 		ctx, cancel := context.WithCancel(context.Background())
-		r := n.root.NewFailover(func() []netip.AddrPort { return via })
+		r := n.Root.NewFailover(func() []netip.AddrPort { return via })
 		done := make(chan struct{})
 		go func() { defer close(done); r.Run(ctx) }()
 		l.Cleanup(func() { cancel(); <-done })
@@ -75,11 +75,11 @@ func (l *lab) lose(id table.MemberID) {
 	l.Helper()
 	down := &fsm.MemberDown{ID: id, Epoch: 1, Cause: fsm.DownLost}
 	for _, n := range l.nodes {
-		if n.id != id {
-			down.Witnesses = append(down.Witnesses, n.id)
+		if n.ID != id {
+			down.Witnesses = append(down.Witnesses, n.ID)
 		}
 	}
-	l.apply(down)
+	l.Apply(down)
 }
 
 // relayed returns the next packet to the client that came to the other root, decrypted, or nil if none comes in time.
@@ -91,10 +91,10 @@ func (c *client) relayed(other udp.Conn, within time.Duration) (p vl1.Packet, fr
 		return nil, from
 	}
 	p, err := vl1.ParsePacket(batch[0].Buf[:batch[0].N])
-	if err != nil || p.Dest() != c.id.Address || p.Source() != c.self.Address || p.Hops() != 0 {
+	if err != nil || p.Dest() != c.ID.Address || p.Source() != c.Root.Address || p.Hops() != 0 {
 		c.Fatalf("%v: %x", err, batch[0].Buf[:batch[0].N])
 	}
-	if err := vl1.Dearmor(p, &c.key); err != nil {
+	if err := vl1.Dearmor(p, &c.Key); err != nil {
 		c.Fatal(err)
 	}
 	return p, batch[0].Addr
@@ -140,7 +140,7 @@ func (n *lines) of(a vl1.Address) (steps []fsm.Handoff) {
 func (l *lab) sum(c packetpath.Counter) (n int) {
 	synctest.Wait()
 	for _, m := range l.nodes {
-		n += int(m.root.Stats().Counters[c])
+		n += int(m.Root.Stats().Counters[c])
 	}
 	return n
 }
@@ -161,11 +161,11 @@ func TestPeersOfADeadMemberAreRescued(t *testing.T) {
 				}
 				var saviour *node
 				for _, n := range l.nodes[1:] {
-					if to == n.v4 || to == n.v6 {
+					if to == n.V4 || to == n.V6 {
 						saviour = n
 					}
 				}
-				if saviour == nil || from != saviour.v4 || to.Addr().Is4() != c.addr.Addr().Is4() {
+				if saviour == nil || from != saviour.V4 || to.Addr().Is4() != c.addr.Addr().Is4() {
 					t.Fatalf("redirected to %v by %v", to, from)
 				}
 				c.at = saviour
@@ -194,8 +194,8 @@ func TestPeersOfADeadMemberAreRescued(t *testing.T) {
 				if n := l.sum(packetpath.Rescued); n != 1 {
 					t.Errorf("%d rescued", n)
 				}
-				want := fsm.Handoff{Address: c.id.Address, Step: fsm.HandoffRescued, V6: family == "v6", From: saviour.id, Epoch: 1}
-				if steps := told.of(c.id.Address); len(steps) != 1 || steps[0] != want {
+				want := fsm.Handoff{Address: c.ID.Address, Step: fsm.HandoffRescued, V6: family == "v6", From: saviour.ID, Epoch: 1}
+				if steps := told.of(c.ID.Address); len(steps) != 1 || steps[0] != want {
 					t.Errorf("the log was told %+v", steps)
 				}
 			})
@@ -211,10 +211,10 @@ func TestAStrandedPeerGetsAnotherEcho(t *testing.T) {
 		l.lose(1)
 		c.relayed(other, time.Second)
 		c.at = l.nodes[1]
-		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Drop: to == c.addr} })
+		l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Drop: to == c.addr} })
 		c.hello(nil)
 		time.Sleep(500 * time.Millisecond)
-		l.net.SetFate(nil)
+		l.Net.SetFate(nil)
 		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
 			c.next()
 		}
@@ -255,10 +255,10 @@ func TestPinsFollowARedirectThatCameLate(t *testing.T) {
 		l.lose(1)
 		p, _ := c.relayed(other, time.Second)
 		successor, third := l.nodes[1], l.nodes[2]
-		if c.push(p) == third.v4 {
+		if c.push(p) == third.V4 {
 			successor, third = third, successor
 		}
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: third.id, Epoch: 1, V4: c.addr}})
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Member: third.ID, Epoch: 1, V4: c.addr}})
 		time.Sleep(350 * time.Millisecond)
 		c.at = successor
 		c.hello(nil)
@@ -275,7 +275,7 @@ func TestPinsRemoveTheDeadPathWhateverThePriority(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		other := l.rescuers()
 		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
-		dead, successor := l.nodes[0].v4, l.nodes[1].v4
+		dead, successor := l.nodes[0].V4, l.nodes[1].V4
 		l.lose(1)
 		c.relayed(other, time.Second)
 		c.at = l.nodes[1]
@@ -322,7 +322,7 @@ func TestFailoverOffersTheOtherFamily(t *testing.T) {
 			}
 			offers = append(offers, offered)
 		}
-		if got, want := fmt.Sprint(offers), fmt.Sprintf("[[] [] [%v]]", c.at.v6); got != want {
+		if got, want := fmt.Sprint(offers), fmt.Sprintf("[[] [] [%v]]", c.at.V6); got != want {
 			t.Errorf("the pins offer %s, want %s", got, want)
 		}
 	})
@@ -338,7 +338,7 @@ func TestPinsGoToOneSocket(t *testing.T) {
 		p, _ := c.relayed(other, time.Second)
 		to := c.push(p)
 		for _, n := range l.nodes[1:] {
-			if to == n.v4 {
+			if to == n.V4 {
 				c.at = n
 			}
 		}
@@ -390,7 +390,7 @@ func TestNobodyIsRescuedWhoNeedsNoHelp(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()
 		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
-		l.apply(&fsm.Set{Key: "rescue_rate", Value: "0"})
+		l.Apply(&fsm.Set{Key: "rescue_rate", Value: "0"})
 		l.lose(1)
 		if p, _ := c.relayed(other, 10*time.Second); p != nil {
 			t.Error("rescued although that is switched off")
@@ -403,8 +403,8 @@ func TestNobodyIsRescuedWhoNeedsNoHelp(t *testing.T) {
 		if p, _ := c.relayed(other, time.Second); p == nil {
 			t.Fatal("no redirect")
 		}
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 2, Epoch: 1, V4: c.addr}})
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 3, Epoch: 1, V4: c.addr}})
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Member: 2, Epoch: 1, V4: c.addr}})
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Member: 3, Epoch: 1, V4: c.addr}})
 		if p, _ := c.relayed(other, 10*time.Second); p != nil {
 			t.Error("a redirect although it is at a member that incarnations")
 		}
@@ -417,19 +417,19 @@ func TestNobodyIsRescuedWhoNeedsNoHelp(t *testing.T) {
 // restore starts an epoch with only the first member. The time of the log moves by the age of the archive.
 func (l *lab) restore(old time.Duration) {
 	l.Helper()
-	l.apply(&fsm.MemberUp{ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].v4, l.nodes[0].v6}, KeyHash: fsm.KeyHash{1}})
+	l.Apply(&fsm.MemberUp{ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[0].V6}, KeyHash: fsm.KeyHash{1}})
 	epoch := fsm.Epoch{Number: 1}
 	binary.BigEndian.PutUint64(epoch.ID[:], uint64(time.Now().Unix())<<24)
-	l.ahead = old
-	l.apply(&fsm.NewEpoch{Epoch: epoch, ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].v4, l.nodes[0].v6}, KeyHash: fsm.KeyHash{1}})
-	l.apply(&fsm.MemberUp{ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].v4, l.nodes[0].v6}, KeyHash: fsm.KeyHash{1}})
+	l.Ahead = old
+	l.Apply(&fsm.NewEpoch{Epoch: epoch, ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[0].V6}, KeyHash: fsm.KeyHash{1}})
+	l.Apply(&fsm.MemberUp{ID: 1, Name: "m1", Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[0].V6}, KeyHash: fsm.KeyHash{1}})
 }
 
 // attachedTo returns the member of the client in the log, 0: none.
 func (c *client) attachedTo() table.MemberID {
 	var r table.Record
 	state := c.fsm.View().State()
-	if !state.Peer(c.id.Address, &r) {
+	if !state.Peer(c.ID.Address, &r) {
 		return 0
 	}
 	id, _ := state.Attached(&r, !c.addr.Addr().Is4())
@@ -444,7 +444,7 @@ func (c *client) word() (p vl1.Packet, from netip.AddrPort) {
 		return nil, from
 	}
 	p, err := vl1.ParsePacket(b)
-	if err != nil || vl1.Dearmor(p, &c.key) != nil {
+	if err != nil || vl1.Dearmor(p, &c.Key) != nil {
 		c.Fatalf("%v: %x", err, b)
 	}
 	return p, from
@@ -453,7 +453,7 @@ func (c *client) word() (p vl1.Packet, from netip.AddrPort) {
 // asked reports whether the first member sends a packet to the client.
 func (c *client) asked() bool {
 	for p, from := c.word(); p != nil; p, from = c.word() {
-		if from == c.nodes[0].v4 {
+		if from == c.nodes[0].V4 {
 			return true
 		}
 	}
@@ -468,19 +468,19 @@ func TestPeersAreAskedAfterARestore(t *testing.T) {
 		l.restore(0)
 		c.at = l.nodes[0]
 		p, from := c.word()
-		if p == nil || p.Verb() != vl1.VerbWhois || from != l.nodes[0].v4 {
+		if p == nil || p.Verb() != vl1.VerbWhois || from != l.nodes[0].V4 {
 			t.Fatalf("%v from %v", p, from)
 		}
-		c.send(vl1.AppendOKWhois(c.packet(vl1.VerbOK), p.ID(), &l.self.Identity))
+		c.send(vl1.AppendOKWhois(c.Packet(vl1.VerbOK), p.ID(), &l.Self.Identity))
 		for p := c.next(); p != nil; p = c.next() { // it answers the other requests, too
-			if p.Verb() != vl1.VerbPushDirectPaths || p.Hops() != 1 || c.push(p) != l.nodes[0].v4 {
+			if p.Verb() != vl1.VerbPushDirectPaths || p.Hops() != 1 || c.push(p) != l.nodes[0].V4 {
 				t.Errorf("%v with %d hops", p.Verb(), p.Hops())
 			}
 		}
 		if at := c.attachedTo(); at != 1 {
 			t.Errorf("it is at member %d", at)
 		}
-		if p, _ := c.relayed(other, time.Second); c.push(p) != l.nodes[0].v4 {
+		if p, _ := c.relayed(other, time.Second); c.push(p) != l.nodes[0].V4 {
 			t.Error("nothing by way of the other root")
 		}
 		if r := l.rescues(); r.Dead != 0 || r.Peers != 1 || r.Arrived != 1 {
@@ -494,7 +494,7 @@ func TestPeerWithAnOldRecordIsAskedAfterARestore(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		l.rescuers()
 		c := l.clientAt(2, 1, "192.0.2.7:40000").attach()
-		l.apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, Member: 2, Epoch: 1, Planet: 1}})
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Member: 2, Epoch: 1, Planet: 1}})
 		l.restore(0)
 		if !c.asked() {
 			t.Error("it gets no packet")
@@ -509,7 +509,7 @@ func TestPeersAreRescuedAfterARestore(t *testing.T) {
 		other := l.rescuers()
 		c := l.clientAt(2, 1, "[fd00:2::7]:40000").attach()
 		l.restore(0)
-		if p, from := c.relayed(other, time.Second); c.push(p) != l.nodes[0].v6 || from != l.nodes[0].v4 && from != l.nodes[0].v6 {
+		if p, from := c.relayed(other, time.Second); c.push(p) != l.nodes[0].V6 || from != l.nodes[0].V4 && from != l.nodes[0].V6 {
 			t.Errorf("redirected by %v", from)
 		}
 		c.at = l.nodes[0]
@@ -536,7 +536,7 @@ func TestPeersAreRescuedAfterARestore(t *testing.T) {
 func TestNobodyIsLookedForWhoIsLongGone(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()
-		l.apply(&fsm.Set{Key: "keep_alive", Value: "10m"})
+		l.Apply(&fsm.Set{Key: "keep_alive", Value: "10m"})
 		gone := l.clientAt(2, 1, "192.0.2.7:40000").attach()
 		time.Sleep(25 * time.Minute)
 		here := l.clientAt(2, 2, "192.0.2.8:40000").attach()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -23,7 +24,7 @@ type steeredLab struct {
 }
 
 // OfferHandoffs implements [packetpath.HandoffSink].
-func (l *steeredLab) OfferHandoffs(steps []fsm.Handoff) { l.apply(fsm.Handoffs(slices.Clone(steps))) }
+func (l *steeredLab) OfferHandoffs(steps []fsm.Handoff) { l.Apply(fsm.Handoffs(slices.Clone(steps))) }
 
 func inSteeredLab(t *testing.T, f func(*steeredLab)) {
 	t.Helper()
@@ -53,7 +54,7 @@ func started(c *client) *probedClient {
 	return live
 }
 
-func (c *client) sendPulse() { c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), c.self.Address)) }
+func (c *client) sendPulse() { c.send(vl1.AppendWhois(c.Packet(vl1.VerbWhois), c.Root.Address)) }
 
 // liveWithPulse handles packets for a while, and sends the request of a client every five seconds.
 func (c *probedClient) liveWithPulse(d time.Duration) {
@@ -67,7 +68,7 @@ func (c *probedClient) liveWithPulse(d time.Duration) {
 func (c *client) memberInLog() table.MemberID {
 	synctest.Wait()
 	var rec table.Record
-	c.fsm.View().Peer(c.id.Address, &rec)
+	c.fsm.View().Peer(c.ID.Address, &rec)
 	member, _ := c.fsm.View().State().Attached(&rec, false)
 	return member
 }
@@ -92,7 +93,7 @@ func TestRedirectGoesToTheSocketInUse(t *testing.T) {
 		started(c.from("192.0.2.7:40001"))
 		l.wanted.Store(2)
 		c.awaitRedirect()
-		if c.redirects[0] != l.nodes[1].v4 {
+		if c.redirects[0] != l.nodes[1].V4 {
 			t.Errorf("redirected to %v", c.redirects)
 		}
 	})
@@ -111,7 +112,7 @@ func TestRedirectIsRepeatedOnceIfTheClientStays(t *testing.T) {
 		}
 		c.at = l.nodes[0]
 		c.liveWithPulse(15 * time.Second)
-		if want := []netip.AddrPort{l.nodes[1].v4, l.nodes[1].v4}; !slices.Equal(c.redirects, want) {
+		if want := []netip.AddrPort{l.nodes[1].V4, l.nodes[1].V4}; !slices.Equal(c.redirects, want) {
 			t.Errorf("redirected to %v, want %v", c.redirects, want)
 		}
 	})
@@ -209,7 +210,7 @@ func TestClientWithAPathToAFailedMemberIsReset(t *testing.T) {
 		if member := both.memberInLog(); member != 1 {
 			t.Fatalf("the log has the client at member %d", member)
 		}
-		l.nodes[1].stop()
+		l.nodes[1].Stop()
 		l.lose(2)
 		if reported, _ := both.reports(); len(reported) == 0 {
 			t.Error("the client is not reset")
@@ -228,13 +229,13 @@ func TestHandoffPassesOnTheResetOfASweep(t *testing.T) {
 		c.awaitRedirect()
 		c.at = l.nodes[1]
 		started(c.client)
-		resets := l.nodes[1].root.Stats().Counters[packetpath.PathResets]
+		resets := l.nodes[1].Root.Stats().Counters[packetpath.PathResets]
 		// A member that hears no other one steps back, and makes a sweep when that ends.
 		l.silent.Store(2)
 		c.liveWithPulse(time.Second)
 		l.silent.Store(0)
 		c.liveWithPulse(time.Second)
-		if l.nodes[1].root.Stats().Counters[packetpath.PathResets] == resets {
+		if l.nodes[1].Root.Stats().Counters[packetpath.PathResets] == resets {
 			t.Error("the target has not reset the client")
 		}
 	})
@@ -243,12 +244,12 @@ func TestHandoffPassesOnTheResetOfASweep(t *testing.T) {
 // Only its member knows the direct path of a client that comes through the TCP relay of another root.
 func TestClientAtTheRelayOfAnotherRootStays(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
-		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
-			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].v4, l.nodes[1].v4}},
-			{Identity: identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
+		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{
+			{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[1].V4}},
+			{Identity: devicetest.Identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
 		}}
-		planet.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		planet.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
 		direct := started(l.clientAt(0, 1, "192.0.2.7:40000"))
 		relayed := started(direct.from("198.51.100.1:39001"))
 		l.wanted.Store(2)
@@ -266,7 +267,7 @@ func TestNoResetAfterAFailoverWithoutAnAnswer(t *testing.T) {
 		inSteeredLab(t, func(l *steeredLab) {
 			c := started(l.clientAt(1, 1, "192.0.2.7:40000"))
 			c.liveWithPulse(10 * time.Second) // until it has a standby
-			l.nodes[1].stop()
+			l.nodes[1].Stop()
 			l.lose(2)
 			c.at = l.nodes[0]
 			c.awaitRedirect()

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -41,11 +41,8 @@ func (c *refuser) Serve(ctx context.Context, root *packetpath.Root) {
 func (c *client) toHosted(id *vl1.SecretIdentity) *client {
 	c.Helper()
 	d := *c
-	d.self = id
-	var err error
-	if d.key, err = c.id.Agree(&id.Key); err != nil {
-		c.Fatal(err)
-	}
+	d.Device = devicetest.New(c, c.ID, id.Identity)
+	d.PlanetID, d.PlanetTimestamp = c.PlanetID, c.PlanetTimestamp
 	return &d
 }
 
@@ -68,18 +65,14 @@ func (c *client) refusal(id vl2.NetworkID) vl1.ErrorCode {
 
 func (c *client) askNetwork(id vl2.NetworkID) uint64 {
 	c.Helper()
-	return c.send(vl1.AppendNetworkConfigRequest(c.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}}))
+	return c.send(vl1.AppendNetworkConfigRequest(c.Packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}}))
 }
 
 // TestHosted: a root answers for a hosted identity like a separate machine, even if another member serves the device.
 func TestHosted(t *testing.T) {
-	hosted := identity(t, 5)
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
-		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController {
-			return &refuser{make(chan *packetpath.NetworkRequest, 1)}
-		}}
-		l.start(2, nil)
+	hosted := devicetest.Identity(t, 5)
+	connect := func(r *packetpath.Root) { r.SetController(&refuser{make(chan *packetpath.NetworkRequest, 1)}) }
+	inConnectedCluster(t, 2, nil, connect, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		far := l.clientAt(1, 2, "192.0.2.8:40000").attach()
 		network := vl2.MakeNetworkID(hosted.Address, 1)
@@ -88,16 +81,16 @@ func TestHosted(t *testing.T) {
 		h.askNetwork(network)
 		c.silence() // no peer has the address
 		for _, n := range l.nodes {
-			n.root.Host([]packetpath.Hosted{{SecretIdentity: hosted}})
+			n.Root.Host([]packetpath.Hosted{{SecretIdentity: hosted}})
 		}
-		id := c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), hosted.Address))
+		id := c.send(vl1.AppendWhois(c.Packet(vl1.VerbWhois), hosted.Address))
 		if got, err := vl1.DecodeOKWhois(c.ok(vl1.VerbWhois, id)); err != nil || got != hosted.Identity {
 			t.Fatalf("WHOIS: %v, %v", got, err)
 		}
 		if ok := h.okHello(h.hello(nil)); ok.SeenAt != h.addr {
 			t.Errorf("HELLO: %+v", ok)
 		}
-		if got := h.ok(vl1.VerbEcho, h.send(append(h.packet(vl1.VerbEcho), "hi"...))); string(got) != "hi" {
+		if got := h.ok(vl1.VerbEcho, h.send(append(h.Packet(vl1.VerbEcho), "hi"...))); string(got) != "hi" {
 			t.Errorf("ECHO: %q", got)
 		}
 		h.askNetwork(network)
@@ -113,8 +106,8 @@ func TestHosted(t *testing.T) {
 			t.Errorf("network, asked at the other member: %v", code)
 		}
 
-		forged := h.packet(vl1.VerbEcho)
-		vl1.Armor(forged, &c.key, vl1.SuiteSalsa)
+		forged := h.Packet(vl1.VerbEcho)
+		vl1.Armor(forged, &c.Key, vl1.SuiteSalsa)
 		h.raw(forged)
 		h.raw(vl1.NewPacket(nil, 1, hosted.Address, 0x1234567890, vl1.VerbEcho))
 		h.silence()
@@ -126,7 +119,7 @@ func TestHosted(t *testing.T) {
 
 // TestHostedTakesOver: a device that was served by another machine forgets the path to it, once.
 func TestHostedTakesOver(t *testing.T) {
-	hosted := identity(t, 5)
+	hosted := devicetest.Identity(t, 5)
 	inLab(t, nil, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		l.publish(2000)
@@ -136,7 +129,7 @@ func TestHostedTakesOver(t *testing.T) {
 		m := l.root.NewMessenger()
 		push := func() {
 			synctest.Wait()
-			if !m.Push(hosted.Address, c.id.Address, vl1.VerbNetworkConfig, []byte("config")) {
+			if !m.Push(hosted.Address, c.ID.Address, vl1.VerbNetworkConfig, []byte("config")) {
 				t.Fatal("not pushed")
 			}
 			m.Flush()
@@ -159,16 +152,16 @@ func TestHostedTakesOver(t *testing.T) {
 
 // TestHostedIsKnownToOtherRoots: devices send packets for a hosted identity to the root that is nearest to them, which may be another one.
 func TestHostedIsKnownToOtherRoots(t *testing.T) {
-	hosted := identity(t, 5)
+	hosted := devicetest.Identity(t, 5)
 	inLab(t, nil, func(l *lab) {
 		bob := l.client(6, "192.0.2.6:9993").toHosted(hosted)
 		w := &vl1.World{
-			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 3000, UpdateKey: l.signs.Public(),
-			Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: bob.id.Identity, Endpoints: []netip.AddrPort{bob.addr}}},
+			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 3000, UpdateKey: l.PlanetKey.Public(),
+			Roots: []vl1.Root{{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: bob.ID.Identity, Endpoints: []netip.AddrPort{bob.addr}}},
 		}
-		w.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
-		l.know(bob.id.Identity)
+		w.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		l.know(bob.ID.Identity)
 		l.root.Host([]packetpath.Hosted{{SecretIdentity: hosted}})
 		time.Sleep(25 * time.Second)
 		b, from := bob.datagram()
@@ -176,6 +169,6 @@ func TestHostedIsKnownToOtherRoots(t *testing.T) {
 		if p == nil || p.Verb() != vl1.VerbHello || p.Source() != hosted.Address || from != rootV4 {
 			t.Fatalf("no HELLO from the hosted identity: %x from %v", b, from)
 		}
-		bob.ok(vl1.VerbEcho, bob.send(bob.packet(vl1.VerbEcho))) // so it can confirm the path, like that of a client
+		bob.ok(vl1.VerbEcho, bob.send(bob.Packet(vl1.VerbEcho))) // so it can confirm the path, like that of a client
 	})
 }

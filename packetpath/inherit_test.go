@@ -15,9 +15,9 @@ func (l *lab) succeed(exports ...[]byte) (err error) {
 	l.Helper()
 	n, start := l.nodes[0], make(chan struct{})
 	defer close(start)
-	n.stop()
-	n.start(func(o *packetpath.Options) { o.Start = start })
-	l.root = n.root
+	n.Stop()
+	n.Start(func(o *packetpath.Options) { o.Start = start }, l.connect)
+	l.root = n.Root
 	for _, export := range exports {
 		_, failed := l.root.Import(bytes.NewReader(export))
 		err = errors.Join(err, failed)
@@ -41,7 +41,7 @@ func TestSuccessorInheritsSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, c := range []*client{a, b, late} {
-			c.ok(vl1.VerbEcho, c.send(c.packet(vl1.VerbEcho))) // without a session, the root would ask for a HELLO
+			c.ok(vl1.VerbEcho, c.send(c.Packet(vl1.VerbEcho))) // without a session, the root would ask for a HELLO
 		}
 		a.raw(frame(a, b, 0))
 		if got, _ := b.datagram(); len(got) != 128 {
@@ -69,7 +69,7 @@ func TestSuccessorServesAClientThatWasJustHandedOff(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		l.nodes[1].stop()
+		l.nodes[1].Stop()
 		l.lose(2)
 		c.at = l.nodes[0]
 		started(c.client)

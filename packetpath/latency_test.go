@@ -42,7 +42,7 @@ func (c *measuringClient) sendHello() {
 	c.measure(c.hello(func(h *vl1.Hello) { h.Clock = c.clock() }))
 }
 
-func (c *measuringClient) sendEcho() { c.measure(c.send(c.packet(vl1.VerbEcho))) }
+func (c *measuringClient) sendEcho() { c.measure(c.send(c.Packet(vl1.VerbEcho))) }
 
 // measure takes the answers to a request, until the root is silent.
 func (c *measuringClient) measure(request uint64) {

@@ -23,7 +23,7 @@ func measuring(l **lab) func(*packetpath.Options) {
 		o.KeepWarm, o.Handoffs = 25*time.Second, &lines{}
 		o.RoundTrips = func(rows []fsm.RoundTrip) {
 			self, _ := (*l).fsm.View().State().Member(member)
-			(*l).apply(&fsm.RoundTrips{Member: member, Epoch: self.Epoch, Rows: rows})
+			(*l).Apply(&fsm.RoundTrips{Member: member, Epoch: self.Epoch, Rows: rows})
 		}
 	}
 }
@@ -51,24 +51,24 @@ func inProbingLab(t *testing.T, levels [2]uint16, f func(*lab, *probedClient)) {
 	var l *lab
 	inCluster(t, 2, measuring(&l), func(in *lab) {
 		l = in
-		far, near := l.nodes[0].v4, l.nodes[1].v4
-		l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
+		far, near := l.nodes[0].V4, l.nodes[1].V4
+		l.Net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 			if from == far || to == far {
 				return udptest.Fate{Delay: 80 * time.Millisecond}
 			}
 			return udptest.Fate{Delay: 15 * time.Millisecond}
 		})
 		w := &vl1.World{
-			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
-			Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: []netip.AddrPort{far, near}}},
+			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(),
+			Roots: []vl1.Root{{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{far, near}}},
 		}
-		w.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		w.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 		for i, n := range l.nodes {
-			l.apply(&fsm.MemberUp{ID: n.id, Name: "m", Endpoints: []netip.AddrPort{n.v4, n.v6}, Version: "test", Feature: levels[i]})
+			l.Apply(&fsm.MemberUp{ID: n.ID, Name: "m", Endpoints: []netip.AddrPort{n.V4, n.V6}, Version: "test", Feature: levels[i]})
 		}
-		l.apply(&fsm.Set{Key: "steering", Value: "off"})
-		l.apply(&fsm.Set{Key: "rescue_rate", Value: "0"}) // without a standby
+		l.Apply(&fsm.Set{Key: "steering", Value: "off"})
+		l.Apply(&fsm.Set{Key: "rescue_rate", Value: "0"}) // without a standby
 		c := &probedClient{client: l.clientAt(0, 1, "10.9.9.9:9993"), near: near}
 		c.hello(nil)
 		f(l, c)
@@ -91,7 +91,7 @@ func (c *probedClient) loggedRoundTrips() (ms []uint32) {
 func TestNewPeerIsMeasured(t *testing.T) {
 	inProbingLab(t, currentLevels, func(l *lab, c *probedClient) {
 		c.live(3 * time.Second)
-		if m := l.root.Measurement(c.id.Address, false); !m.Decides || len(m.RTT) != 2 || m.RTT[1].Micros != 30_000 || m.RetryAt != 0 {
+		if m := l.root.Measurement(c.ID.Address, false); !m.Decides || len(m.RTT) != 2 || m.RTT[1].Micros != 30_000 || m.RetryAt != 0 {
 			t.Errorf("its member has %+v", m)
 		}
 		c.live(4 * time.Minute)
@@ -101,7 +101,7 @@ func TestNewPeerIsMeasured(t *testing.T) {
 		if c.answers != 0 || c.direct != 0 || c.echoes != 3 || c.rendezvous != 3 {
 			t.Errorf("%d RENDEZVOUS; member 2 sent %d answers, %d direct packets, %d ECHOs", c.rendezvous, c.answers, c.direct, c.echoes)
 		}
-		if p, ok := l.nodes[1].root.Peer(c.id.Address); ok {
+		if p, ok := l.nodes[1].Root.Peer(c.ID.Address); ok {
 			t.Errorf("member 2 has kept a session: %+v", p)
 		}
 	})
@@ -126,7 +126,7 @@ func TestProbesBesideOlderMember(t *testing.T) {
 		if got := c.loggedRoundTrips(); !slices.Equal(got, []uint32{160, 30}) {
 			t.Errorf("the log has %v ms", got)
 		}
-		if m := l.root.Measurement(c.id.Address, false); m.Decides || l.count(packetpath.MeasurementsFailed) != 1 {
+		if m := l.root.Measurement(c.ID.Address, false); m.Decides || l.count(packetpath.MeasurementsFailed) != 1 {
 			t.Errorf("a sample has arrived, or the peer waits for one: %+v", m)
 		}
 	})
@@ -168,7 +168,7 @@ func (c *probedClient) live(d time.Duration) {
 		}
 		p, err := vl1.ParsePacket(b)
 		if err == nil {
-			err = vl1.Dearmor(p, &c.key)
+			err = vl1.Dearmor(p, &c.Key)
 		}
 		if err != nil {
 			c.Fatal(err)
@@ -184,16 +184,16 @@ func (c *probedClient) live(d time.Duration) {
 				}
 				c.nearEchoed = time.Now()
 			}
-			c.sendTo(from, vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), p.Payload()))
+			c.sendTo(from, vl1.AppendOKEcho(c.Packet(vl1.VerbOK), p.ID(), p.Payload()))
 		case vl1.VerbHello:
-			c.sendTo(from, vl1.AppendOKHello(c.packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
+			c.sendTo(from, vl1.AppendOKHello(c.Packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
 		case vl1.VerbRendezvous:
 			r, err := vl1.DecodeRendezvous(p)
-			if err != nil || r.Peer != c.self.Address {
+			if err != nil || r.Peer != c.Root.Address {
 				c.Fatalf("RENDEZVOUS with %v at %v, %v", r.Peer, r.Endpoint, err)
 			}
 			c.rendezvous++
-			cmp.Or(c.forged, c).sendTo(r.Endpoint, c.packet(vl1.VerbEcho))
+			cmp.Or(c.forged, c).sendTo(r.Endpoint, c.Packet(vl1.VerbEcho))
 		case vl1.VerbPushDirectPaths:
 			c.redirects = append(c.redirects, c.push(p))
 		}
@@ -213,7 +213,7 @@ func (c *probedClient) count(p vl1.Packet) {
 
 func (c *probedClient) sendTo(to netip.AddrPort, p vl1.Packet) {
 	c.Helper()
-	vl1.Armor(p, &c.key, vl1.SuiteSalsa)
+	vl1.Armor(p, &c.Key, vl1.SuiteSalsa)
 	if _, err := c.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}}); err != nil {
 		c.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 func (c *client) loggedPlanet() uint64 {
 	synctest.Wait()
 	var rec table.Record
-	c.fsm.View().Peer(c.id.Address, &rec)
+	c.fsm.View().Peer(c.ID.Address, &rec)
 	return rec.Planet
 }
 
@@ -27,9 +27,9 @@ func TestLogKnowsThePlanetThatAClientTook(t *testing.T) {
 		c := l.client(1, "192.0.2.7:40000").attach()
 		raw := l.publish(2000).AppendBinary(nil)
 		time.Sleep(2 * time.Second)
-		c.planet = c.okHello(c.hello(nil)).Worlds
-		if !bytes.Equal(c.planet, raw) {
-			t.Fatalf("the answer to HELLO brings %d bytes of worlds", len(c.planet))
+		c.Planet = c.okHello(c.hello(nil)).Worlds
+		if !bytes.Equal(c.Planet, raw) {
+			t.Fatalf("the answer to HELLO brings %d bytes of worlds", len(c.Planet))
 		}
 		c.silence() // answers the HELLO of the root
 		if got := c.loggedPlanet(); got != 2000 {
@@ -73,7 +73,7 @@ func TestNewPlanetReachesAClientWithinSeconds(t *testing.T) {
 			t.Errorf("the log has planet %d before the client has it", got)
 		}
 		// The client got the planet from another root. The root finds out with its next HELLO.
-		c.planet = raw
+		c.Planet = raw
 		for range 20 {
 			c.silence()
 		}
@@ -108,10 +108,10 @@ func awaitPlanet(t *testing.T, l *lab, c *client, timestamp uint64) {
 			continue
 		}
 		if p.Verb() == vl1.VerbRendezvous {
-			if r, err := vl1.DecodeRendezvous(p); err != nil || r.Peer != l.self.Address || r.Endpoint != c.rootAddr() {
+			if r, err := vl1.DecodeRendezvous(p); err != nil || r.Peer != l.Self.Address || r.Endpoint != c.rootAddr() {
 				t.Fatalf("RENDEZVOUS %+v, %v", r, err)
 			}
-			c.send(c.packet(vl1.VerbEcho))
+			c.send(c.Packet(vl1.VerbEcho))
 			continue
 		}
 		var ok vl1.OKHello
@@ -128,11 +128,11 @@ func TestOtherRootGetsThePlanetWhenItAsks(t *testing.T) {
 		l.publish(1000)
 		other := l.client(1, "192.0.2.7:40000").attach()
 		other.okHello(other.hello(nil))
-		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
-			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: other.id.Identity},
+		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{
+			{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{rootV4}}, {Identity: other.ID.Identity},
 		}}
-		w.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		w.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 		time.Sleep(8 * time.Second)
 		if n := l.count(packetpath.WorldsSent); n != 0 {
 			t.Fatalf("%d planets were sent unasked", n)

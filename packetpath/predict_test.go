@@ -23,7 +23,7 @@ const firstProbed, lastProbed = 9950, 9981
 func inPredicting(t *testing.T, members, predicting int, f func(*lab)) {
 	t.Helper()
 	var network *lab
-	listen := func(at netip.AddrPort, o udp.Options) (udp.Conn, error) { return network.net.Listen(at, o) }
+	listen := func(at netip.AddrPort, o udp.Options) (udp.Conn, error) { return network.Net.Listen(at, o) }
 	inCluster(t, members, func(o *packetpath.Options) {
 		if int(o.Member) <= predicting {
 			o.Prediction = packetpath.Prediction{First: firstProbed, Last: lastProbed, Listen: listen}
@@ -31,13 +31,13 @@ func inPredicting(t *testing.T, members, predicting int, f func(*lab)) {
 	}, func(l *lab) {
 		network = l
 		planet := &vl1.World{
-			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{{Identity: l.self.Identity}},
+			Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{{Identity: l.Self.Identity}},
 		}
 		for _, n := range l.nodes {
-			planet.Roots[0].Endpoints = append(planet.Roots[0].Endpoints, n.v4)
+			planet.Roots[0].Endpoints = append(planet.Roots[0].Endpoints, n.V4)
 		}
-		planet.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		planet.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
 		f(l)
 	})
 }
@@ -71,13 +71,13 @@ func (s *stubborn) obey() {
 			return
 		}
 		p := vl1.Packet(batch[0].Buf[:batch[0].N])
-		if p.Source() != s.self.Address || vl1.Dearmor(p, &s.key) != nil {
+		if p.Source() != s.Root.Address || vl1.Dearmor(p, &s.Key) != nil {
 			continue
 		}
 		switch p.Verb() {
 		case vl1.VerbEcho:
-			ok := vl1.AppendOKEcho(s.packet(vl1.VerbOK), p.ID(), nil)
-			vl1.Armor(ok, &s.key, vl1.SuiteSalsa)
+			ok := vl1.AppendOKEcho(s.Packet(vl1.VerbOK), p.ID(), nil)
+			vl1.Armor(ok, &s.Key, vl1.SuiteSalsa)
 			_, _ = s.out.Write([]udp.Message{{Buf: ok, N: len(ok), Addr: s.rootAddr()}}) // fails at the end of the test
 		case vl1.VerbRendezvous:
 			if r, err := vl1.DecodeRendezvous(p); err == nil {
@@ -91,7 +91,7 @@ func (s *stubborn) contact(r vl1.Rendezvous) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case r.Peer == s.self.Address:
+	case r.Peer == s.Root.Address:
 	case r.Endpoint.Addr() == s.rootAddr().Addr():
 		return // it has one socket
 	default:
@@ -101,13 +101,13 @@ func (s *stubborn) contact(r vl1.Rendezvous) {
 	}
 	s.port += s.step
 	s.probes = append(s.probes, r.Endpoint)
-	conn, err := s.net.Listen(netip.AddrPortFrom(s.source, uint16(s.port)), udp.Options{})
+	conn, err := s.Net.Listen(netip.AddrPortFrom(s.source, uint16(s.port)), udp.Options{})
 	if err != nil {
 		return // another client behind the address has the port
 	}
 	defer conn.Close()
-	echo := s.packet(vl1.VerbEcho)
-	vl1.Armor(echo, &s.key, vl1.SuiteSalsa)
+	echo := s.Packet(vl1.VerbEcho)
+	vl1.Armor(echo, &s.Key, vl1.SuiteSalsa)
 	if s.forges {
 		echo[20]++
 	}
@@ -123,7 +123,7 @@ func (s *stubborn) told() (probes, guesses []netip.AddrPort) {
 }
 
 func (s *stubborn) shown() string {
-	n := s.at.root.NAT(s.id.Address)
+	n := s.at.Root.NAT(s.ID.Address)
 	if n == nil {
 		return "nothing"
 	}
@@ -265,7 +265,7 @@ func (s *stubborn) checkAddresses(all []netip.AddrPort, want netip.Addr) {
 }
 
 func (l *lab) closeProbedPorts() {
-	l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
+	l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
 		return udptest.Fate{Drop: to.Port() >= firstProbed && to.Port() <= lastProbed}
 	})
 }
@@ -273,7 +273,7 @@ func (l *lab) closeProbedPorts() {
 func (l *lab) takeProbedPorts(every uint16) {
 	l.Helper()
 	for port := uint16(firstProbed); port <= lastProbed; port += every {
-		if _, err := l.net.Listen(netip.AddrPortFrom(rootV4.Addr(), port), udp.Options{}); err != nil {
+		if _, err := l.Net.Listen(netip.AddrPortFrom(rootV4.Addr(), port), udp.Options{}); err != nil {
 			l.Fatal(err)
 		}
 	}

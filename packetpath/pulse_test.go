@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
@@ -18,7 +19,7 @@ func (c *client) answersTo(roots ...vl1.Address) string {
 	c.Helper()
 	next := time.Now().Add(5 * time.Second)
 	for _, root := range roots {
-		c.send(vl1.AppendWhois(c.packet(vl1.VerbWhois), root))
+		c.send(vl1.AppendWhois(c.Packet(vl1.VerbWhois), root))
 	}
 	var answers string
 	for p := c.next(); p != nil; p = c.next() {
@@ -81,14 +82,14 @@ func TestAnswersToPulses(t *testing.T) {
 // publishRoots adds a planet with this root and others to the log, and returns their addresses.
 func (l *lab) publishRoots(timestamp uint64, n int) (roots []vl1.Address) {
 	l.Helper()
-	w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: timestamp, UpdateKey: l.signs.Public()}
+	w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: timestamp, UpdateKey: l.PlanetKey.Public()}
 	for i := range n {
-		id, at := identity(l, 2*i).Identity, netip.AddrFrom4([4]byte{10, 0, byte(i), 1})
+		id, at := devicetest.Identity(l, 2*i).Identity, netip.AddrFrom4([4]byte{10, 0, byte(i), 1})
 		w.Roots = append(w.Roots, vl1.Root{Identity: id, Endpoints: []netip.AddrPort{netip.AddrPortFrom(at, 9993)}})
 		roots = append(roots, id.Address)
 	}
-	w.Sign(l.signs)
-	l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+	w.Sign(l.PlanetKey)
+	l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 	return roots
 }
 
@@ -134,7 +135,7 @@ func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
 				c.raw(frame(c, partner, 0)) // a member measures the loss only of clients with partners
 				c.reports()
 				var losesNext atomic.Bool
-				l.net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
+				l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
 					return udptest.Fate{Drop: to == c.addr && losesNext.Swap(false)}
 				})
 				device.liveWithPulse(2 * time.Minute) // the partner is silent, which causes one reset in this time

@@ -2,7 +2,6 @@ package packetpath_test
 
 import (
 	"context"
-	"fmt"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -17,17 +16,17 @@ import (
 // restart stops the member and starts it again in a new epoch. The member then contacts its former peers.
 func (n *node) restart(known ...packetpath.KnownPeer) {
 	n.Helper()
-	n.stop()
-	n.start(nil)
-	n.apply(&fsm.MemberUp{ID: n.id, Name: fmt.Sprint("m", n.id), Endpoints: []netip.AddrPort{n.v4, n.v6}, Version: "test"})
-	if n.id == 1 {
-		n.lab.root = n.root
+	n.Stop()
+	n.Start(nil, n.connect)
+	n.Announce()
+	if n.ID == 1 {
+		n.lab.root = n.Root
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		_, _ = n.root.Reconnect(ctx, known)
+		_, _ = n.Root.Reconnect(ctx, known)
 	}()
 	n.Cleanup(func() { cancel(); <-done })
 }
@@ -35,10 +34,10 @@ func (n *node) restart(known ...packetpath.KnownPeer) {
 // served reports whether the root relays to the client on a confirmed path, and the log has the client there.
 func (c *client) served() bool {
 	synctest.Wait()
-	p, ok := c.at.root.Peer(c.id.Address)
+	p, ok := c.at.Root.Peer(c.ID.Address)
 	var rec table.Record
-	known := c.at.fsm.View().Peer(c.id.Address, &rec)
-	self, _ := c.at.fsm.View().State().Member(c.at.id)
+	known := c.at.FSM.View().Peer(c.ID.Address, &rec)
+	self, _ := c.at.FSM.View().State().Member(c.at.ID)
 	return ok && p.Reachable && c.confirmed() && known && rec.V4 == c.addr && rec.V4Epoch == self.Epoch
 }
 
@@ -69,7 +68,7 @@ func TestClientThatDoesNotAnswerIsLeftAlone(t *testing.T) {
 			t.Errorf("%d maxAttempts, want 3", n)
 		}
 		c.mute = false
-		c.send(c.packet(vl1.VerbNop)) // its NAT blocks packets from outside, but not this one
+		c.send(c.Packet(vl1.VerbNop)) // its NAT blocks packets from outside, but not this one
 		if c.silence(); !c.served() {
 			t.Error("the client is not served after it spoke")
 		}
@@ -103,12 +102,12 @@ func TestReconnectingIsPaced(t *testing.T) {
 			var cs fsm.Changes
 			for i := from; i < from+1000; i++ {
 				at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{198, 18, byte(i >> 8), byte(i)}), 1)
-				cs = append(cs, known(fsm.Change{Address: vl1.Address(i), Key: late.id.Key, V4: at}))
+				cs = append(cs, known(fsm.Change{Address: vl1.Address(i), Key: late.ID.Key, V4: at}))
 			}
-			l.apply(cs)
+			l.Apply(cs)
 		}
 		time.Sleep(time.Minute)
-		l.apply(fsm.Changes{known(fsm.Change{Address: late.id.Address, Key: late.id.Key, V4: late.addr})})
+		l.Apply(fsm.Changes{known(fsm.Change{Address: late.ID.Address, Key: late.ID.Key, V4: late.addr})})
 		start := time.Now()
 		l.nodes[0].restart()
 		if p, _ := late.datagram(); p == nil || time.Since(start) > 100*time.Millisecond {
@@ -124,7 +123,7 @@ func TestReconnectingIsPaced(t *testing.T) {
 // takenOver returns what a zerotier-one knew about the client, with an endpoint that is out of date.
 func (c *client) takenOver() packetpath.KnownPeer {
 	return packetpath.KnownPeer{
-		Identity: c.id.Identity, Protocol: 12, Major: 1, Minor: 14, Revision: 1,
+		Identity: c.ID.Identity, Protocol: 12, Major: 1, Minor: 14, Revision: 1,
 		Endpoints: []netip.AddrPort{netip.AddrPortFrom(c.addr.Addr(), 1), c.addr},
 	}
 }
@@ -134,8 +133,8 @@ func TestClientOfATakenOverRootIsServedIfOnlyItsIdentityIsKnown(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.publish(2000)
 		c := l.client(1, "192.0.2.7:40000")
-		c.planet = l.fsm.View().State().Planet.Raw
-		l.nodes[0].apply(fsm.Changes{{Address: c.id.Address, Key: c.id.Key, HasKey: true}})
+		c.Planet = l.fsm.View().State().Planet.Raw
+		l.nodes[0].Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, HasKey: true}})
 		l.nodes[0].restart(c.takenOver())
 		if c.silence(); !c.served() {
 			t.Error("the client is not served two seconds after the start")
@@ -148,7 +147,7 @@ func TestClientOfATakenOverRootIsServedAtOnce(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		l.publish(2000)
 		c, absent := l.client(1, "192.0.2.7:40000"), l.client(2, "192.0.2.8:40000")
-		c.planet = l.fsm.View().State().Planet.Raw
+		c.Planet = l.fsm.View().State().Planet.Raw
 		absent.mute = true
 		l.nodes[0].restart(c.takenOver(), absent.takenOver())
 		if c.silence(); !c.served() {
@@ -159,7 +158,7 @@ func TestClientOfATakenOverRootIsServedAtOnce(t *testing.T) {
 		}
 		time.Sleep(time.Minute) // it cannot be reached, but sends something now and then, and its next HELLO is not due yet
 		absent.mute = false
-		absent.send(absent.packet(vl1.VerbNop))
+		absent.send(absent.Packet(vl1.VerbNop))
 		if absent.silence(); !absent.served() {
 			t.Error("the client that was absent is not served after it spoke")
 		}
@@ -189,7 +188,8 @@ func TestDamagedIdentityOfATakenOverRoot(t *testing.T) {
 					t.Error("the client was told to give up its identity")
 				}
 				var rec table.Record
-				if l.fsm.View().Peer(c.id.Address, &rec); rec.Key != c.id.Key {
+				l.fsm.View().Peer(c.ID.Address, &rec)
+				if rec.Key != c.ID.Key {
 					t.Error("the log has the damaged identity")
 				}
 			})

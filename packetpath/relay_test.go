@@ -3,6 +3,7 @@ package packetpath_test
 import (
 	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"net/netip"
 	"testing"
 	"testing/synctest"
@@ -10,13 +11,14 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // frame returns a packet between two clients, which only they can decrypt.
 func frame(from, to *client, hops uint8) vl1.Packet {
-	p := vl1.NewPacket(nil, randomID(), to.id.Address, from.id.Address, vl1.VerbFrame)
+	p := vl1.NewPacket(nil, rand.Uint64(), to.ID.Address, from.ID.Address, vl1.VerbFrame)
 	p = append(p, bytes.Repeat([]byte{0x5a}, 100)...)
 	p[18] = 0x98 | hops // suite 3 and a flag, which the relay must not change
 	return p
@@ -70,7 +72,7 @@ func TestRelayToNobody(t *testing.T) {
 func TestRelayFromTheLogAfterARestart(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:40000")
-		l.apply(fsm.Changes{{Address: b.id.Address, Key: b.id.Key, HasKey: true, Member: 1, Epoch: 1, V4: b.addr}})
+		l.Apply(fsm.Changes{{Address: b.ID.Address, Key: b.ID.Key, HasKey: true, Member: 1, Epoch: 1, V4: b.addr}})
 		a.raw(frame(a, b, 0))
 		if got, _ := b.datagram(); len(got) != 128 || got[18]&7 != 1 {
 			t.Errorf("got %x", got)
@@ -86,7 +88,7 @@ func TestIntroduction(t *testing.T) {
 			for _, c := range sockets {
 				for d, _ := c.datagram(); d != nil; d, _ = c.datagram() {
 					p, _ := vl1.ParsePacket(d)
-					if vl1.IsFragment(d) || p.Source() != l.self.Address || vl1.Dearmor(p, &c.key) != nil || p.Verb() != vl1.VerbRendezvous {
+					if vl1.IsFragment(d) || p.Source() != l.Self.Address || vl1.Dearmor(p, &c.Key) != nil || p.Verb() != vl1.VerbRendezvous {
 						continue
 					}
 					r, err := vl1.DecodeRendezvous(p)
@@ -94,7 +96,7 @@ func TestIntroduction(t *testing.T) {
 						t.Fatal(err)
 					}
 					want := map[*client]*client{a: b, b: a, a6: b6, b6: a6}[c]
-					if r.Peer != want.id.Address || r.Endpoint != want.addr {
+					if r.Peer != want.ID.Address || r.Endpoint != want.addr {
 						t.Errorf("%v was told that %v is at %v", c.addr, r.Peer, r.Endpoint)
 					}
 					n++
@@ -206,7 +208,7 @@ func TestPlanetIsHandedOutOnlyIfItIsNewer(t *testing.T) {
 func TestNewClientGetsThePlanetWhenItsPathIsConfirmed(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		w := l.publish(2000)
-		l.net.SetFate(slow(50 * time.Millisecond))
+		l.Net.SetFate(slow(50 * time.Millisecond))
 		c := l.client(1, "192.0.2.7:40000")
 		start := time.Now()
 		var clock uint64
@@ -243,18 +245,18 @@ func TestMoonIsHandedOut(t *testing.T) {
 
 func TestLargeOKHelloComesInFragments(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
-		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.signs.Public()}
+		w := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.PlanetKey.Public()}
 		for i := range vl1.MaxRoots {
-			r := vl1.Root{Identity: identity(t, 10+i).Identity}
+			r := vl1.Root{Identity: devicetest.Identity(t, 10+i).Identity}
 			for j := range vl1.MaxEndpoints {
 				ip := netip.AddrFrom16([16]byte{0xfd, byte(i), byte(j), 15: 1})
 				r.Endpoints = append(r.Endpoints, netip.AddrPortFrom(ip, 9993))
 			}
 			w.Roots = append(w.Roots, r)
 		}
-		w.Sign(l.signs)
+		w.Sign(l.PlanetKey)
 		c := l.client(1, "192.0.2.7:40000").attach()
-		l.apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
+		l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 		time.Sleep(11 * time.Second)
 		id := c.hello(nil)
 		asm := vl1.NewAssembler(0, 0)
@@ -273,7 +275,7 @@ func TestLargeOKHelloComesInFragments(t *testing.T) {
 				whole = asm.Head(p, rootV4.Addr(), 0)
 			}
 		}
-		if err := vl1.Dearmor(whole, &c.key); err != nil {
+		if err := vl1.Dearmor(whole, &c.Key); err != nil {
 			t.Fatal(err)
 		}
 		_, re, body, err := vl1.DecodeOK(whole)
@@ -328,19 +330,19 @@ func TestIntroductionAcrossMembers(t *testing.T) {
 				a.raw(frame(a, b, 0))
 				for _, c := range []struct{ told, about *client }{{a, b}, {b, a}} {
 					p := c.told.next()
-					for p != nil && p.Source() != l.self.Address {
+					for p != nil && p.Source() != l.Self.Address {
 						p = c.told.next()
 					}
 					if p == nil {
-						t.Fatalf("%v was not told", c.told.id.Address)
+						t.Fatalf("%v was not told", c.told.ID.Address)
 					}
 					r, err := vl1.DecodeRendezvous(p)
-					if err != nil || r.Peer != c.about.id.Address || r.Endpoint != c.about.addr {
-						t.Errorf("%v was told %+v, %v", c.told.id.Address, r, err)
+					if err != nil || r.Peer != c.about.ID.Address || r.Endpoint != c.about.addr {
+						t.Errorf("%v was told %+v, %v", c.told.ID.Address, r, err)
 					}
 				}
 				b.raw(frame(b, a, 0))
-				if p := a.next(); p == nil || p.Source() != b.id.Address {
+				if p := a.next(); p == nil || p.Source() != b.ID.Address {
 					t.Errorf("got %v", p)
 				}
 				synctest.Wait()
@@ -352,8 +354,8 @@ func TestIntroductionAcrossMembers(t *testing.T) {
 func TestWhoisAcrossMembers(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		a, b := l.pair(forms["v4"])
-		id := a.send(vl1.AppendWhois(a.packet(vl1.VerbWhois), b.id.Address))
-		if got, err := vl1.DecodeOKWhois(a.ok(vl1.VerbWhois, id)); err != nil || got != b.id.Identity {
+		id := a.send(vl1.AppendWhois(a.Packet(vl1.VerbWhois), b.ID.Address))
+		if got, err := vl1.DecodeOKWhois(a.ok(vl1.VerbWhois, id)); err != nil || got != b.ID.Identity {
 			t.Errorf("got %v, %v", got, err)
 		}
 	})
@@ -366,14 +368,14 @@ func TestPeerThatMovesIsFoundAtOnce(t *testing.T) {
 		b.at = l.nodes[0] // the same client and socket, now at another member
 		b.attach()
 		a.raw(frame(a, b, 1))
-		if got, from := b.datagram(); got == nil || from != l.nodes[0].v4 {
+		if got, from := b.datagram(); got == nil || from != l.nodes[0].V4 {
 			t.Errorf("got %d bytes from %v", len(got), from)
 		}
 		time.Sleep(5 * time.Second)
 		b.at = l.nodes[1]
 		b.attach()
 		a.raw(frame(a, b, 1)) // the first member still has a session with a recent path
-		if got, from := b.datagram(); got == nil || from != l.nodes[1].v4 {
+		if got, from := b.datagram(); got == nil || from != l.nodes[1].V4 {
 			t.Errorf("got %d bytes from %v", len(got), from)
 		}
 	})
@@ -387,7 +389,7 @@ func TestOldClientDoesNotBounce(t *testing.T) {
 		attachedTo := func() (id table.MemberID) {
 			synctest.Wait()
 			var rec table.Record
-			l.fsm.View().Peer(home.id.Address, &rec)
+			l.fsm.View().Peer(home.ID.Address, &rec)
 			return rec.V4Member
 		}
 		for range 5 {
@@ -414,10 +416,10 @@ func TestOldClientDoesNotBounce(t *testing.T) {
 func TestStaleAttachmentIsNotUsed(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		a, b := l.pair(forms["v4"])
-		l.apply(&fsm.MemberUp{ID: 2, Name: "m2", Version: "test"}) // restarted: a new epoch
+		l.Apply(&fsm.MemberUp{ID: 2, Name: "m2", Version: "test"}) // restarted: a new epoch
 		a.raw(frame(a, b, 1))
 		for got, _ := b.datagram(); got != nil; got, _ = b.datagram() {
-			if vl1.Packet(got).Source() != l.self.Address { // the member asks its former peers to show that they are still there
+			if vl1.Packet(got).Source() != l.Self.Address { // the member asks its former peers to show that they are still there
 				t.Error("relayed on an attachment of an epoch that is over")
 			}
 		}
@@ -436,12 +438,12 @@ func TestMulticastAcrossMembers(t *testing.T) {
 			all[i] = vl1.Group{Network: 0x8056c2e21c000001, ADI: uint32(i)}
 		}
 		for _, c := range clients {
-			c.send(vl1.AppendMulticastLike(c.packet(vl1.VerbMulticastLike), all...))
+			c.send(vl1.AppendMulticastLike(c.Packet(vl1.VerbMulticastLike), all...))
 		}
 		synctest.Wait()
 		asker := clients[0]
 		for _, g := range all {
-			id := asker.send(vl1.AppendMulticastGather(asker.packet(vl1.VerbMulticastGather), &vl1.Gather{Group: g, Limit: 33}))
+			id := asker.send(vl1.AppendMulticastGather(asker.Packet(vl1.VerbMulticastGather), &vl1.Gather{Group: g, Limit: 33}))
 			got := map[vl1.Address]bool{}
 			for p := asker.next(); p != nil; p = asker.next() {
 				_, re, body, err := vl1.DecodeOK(p)
@@ -456,14 +458,14 @@ func TestMulticastAcrossMembers(t *testing.T) {
 					got[m.Members.At(i)] = true
 				}
 			}
-			if len(got) != 4 || got[asker.id.Address] {
+			if len(got) != 4 || got[asker.ID.Address] {
 				t.Errorf("group %d: %v", g.ADI, got)
 			}
 			time.Sleep(time.Second)
 		}
 		// Each group has two homes, which do not depend on where its subscribers are attached.
 		for i, n := range l.nodes {
-			if held := n.root.Stats().Groups.Pairs; held == 0 || held == groups*5 {
+			if held := n.Root.Stats().Groups.Pairs; held == 0 || held == groups*5 {
 				t.Errorf("member %d holds %d of %d subscriptions", i+1, held, groups*5)
 			}
 		}
@@ -475,17 +477,17 @@ func TestMulticastLeavesAMemberThatIsDown(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		const groups = 40
 		time.Sleep(time.Minute)
-		l.apply(&fsm.Health{Reports: []fsm.HealthReport{{Member: 1, Epoch: 1}, {Member: 2, Epoch: 1}}})
-		l.apply(&fsm.MemberDown{ID: 3, Epoch: 1})
+		l.Apply(&fsm.Health{Reports: []fsm.HealthReport{{Member: 1, Epoch: 1}, {Member: 2, Epoch: 1}}})
+		l.Apply(&fsm.MemberDown{ID: 3, Epoch: 1})
 		c := l.clientAt(0, 1, "192.0.2.7:1").attach()
 		all := make([]vl1.Group, groups)
 		for i := range all {
 			all[i] = vl1.Group{Network: 0x8056c2e21c000001, ADI: uint32(i)}
 		}
-		c.send(vl1.AppendMulticastLike(c.packet(vl1.VerbMulticastLike), all...))
+		c.send(vl1.AppendMulticastLike(c.Packet(vl1.VerbMulticastLike), all...))
 		synctest.Wait()
 		for i, want := range []int{groups, groups, 0} {
-			if held := l.nodes[i].root.Stats().Groups.Pairs; held != want {
+			if held := l.nodes[i].Root.Stats().Groups.Pairs; held != want {
 				t.Errorf("member %d holds %d groups, want %d", i+1, held, want)
 			}
 		}
@@ -495,12 +497,12 @@ func TestMulticastLeavesAMemberThatIsDown(t *testing.T) {
 func TestFencedMemberIsSilent(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		a, b := l.pair(forms["v4"])
-		l.nodes[0].root.Fence(true)
+		l.nodes[0].Root.Fence(true)
 		a.hello(nil)
 		a.silence()
 		b.raw(frame(b, a, 1))
 		a.silence()
-		l.nodes[0].root.Fence(false)
+		l.nodes[0].Root.Fence(false)
 		a.okHello(a.hello(nil))
 	})
 }

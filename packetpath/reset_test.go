@@ -18,17 +18,17 @@ func (n *node) logAsClosed(v6 bool) {
 
 func (n *node) logVerdict(v6 bool, verdict fsm.Verdict) {
 	n.Helper()
-	note := fsm.EndpointNote{Endpoint: n.v4, Verdict: verdict, Since: time.Now().UnixMilli()}
+	note := fsm.EndpointNote{Endpoint: n.V4, Verdict: verdict, Since: time.Now().UnixMilli()}
 	if v6 {
-		note.Endpoint = n.v6
+		note.Endpoint = n.V6
 	}
-	n.apply(&fsm.Set{Key: "feature_level", Value: "6"})
-	state := n.fsm.View().State()
-	commands, err := state.ChangeRecords(state.NoteEndpoints(n.id, []fsm.EndpointNote{note}))
+	n.Apply(&fsm.Set{Key: "feature_level", Value: "6"})
+	state := n.FSM.View().State()
+	commands, err := state.ChangeRecords(state.NoteEndpoints(n.ID, []fsm.EndpointNote{note}))
 	if err != nil {
 		n.Fatal(err)
 	}
-	n.apply(&fsm.Batch{Commands: commands})
+	n.Apply(&fsm.Batch{Commands: commands})
 }
 
 // A member whose port has closed can still send. Its HELLOs would bring back the dead path that the failover has just made the client drop.
@@ -204,7 +204,7 @@ func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
 				c := started(l.clientAt(2, 1, "192.0.2.7:40000"))
 				witnesses := []table.MemberID{1, 3}
 				if !tc.formerLives {
-					l.nodes[2].stop()
+					l.nodes[2].Stop()
 					l.lose(3)
 					witnesses = witnesses[:1]
 				}
@@ -220,10 +220,10 @@ func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
 				}
 				before := l.count(packetpath.PathResets)
 				if failed := l.nodes[1]; tc.onlyRestarts {
-					l.apply(&fsm.MemberUp{ID: 2, Name: "m2", Endpoints: []netip.AddrPort{failed.v4, failed.v6}, Version: "test"})
+					l.Apply(&fsm.MemberUp{ID: 2, Name: "m2", Endpoints: []netip.AddrPort{failed.V4, failed.V6}, Version: "test"})
 				} else {
-					failed.stop()
-					l.apply(&fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: witnesses})
+					failed.Stop()
+					l.Apply(&fsm.MemberDown{ID: 2, Epoch: 1, Cause: fsm.DownLost, Witnesses: witnesses})
 				}
 				c.live(3 * time.Second)
 				if resets := l.count(packetpath.PathResets) - before; (resets > 0) != tc.wantReset {

@@ -16,14 +16,14 @@ func TestEarlyHelloResetsPartners(t *testing.T) {
 		inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
 			partner, sender := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:9993").attach()
 			planet := &vl1.World{
-				Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(),
-				Roots: []vl1.Root{{Identity: l.self.Identity, Endpoints: []netip.AddrPort{rootV4}}},
+				Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(),
+				Roots: []vl1.Root{{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{rootV4}}},
 			}
 			if fromRoot {
-				planet.Roots = append(planet.Roots, vl1.Root{Identity: sender.id.Identity, Endpoints: []netip.AddrPort{sender.addr}})
+				planet.Roots = append(planet.Roots, vl1.Root{Identity: sender.ID.Identity, Endpoints: []netip.AddrPort{sender.addr}})
 			}
-			planet.Sign(l.signs)
-			l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+			planet.Sign(l.PlanetKey)
+			l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
 			partner.raw(frame(partner, sender, 0))
 			partner.reports()
 
@@ -47,7 +47,7 @@ func TestRestartOfAClientThatUsedItsSecondPort(t *testing.T) {
 		partner, first := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:9993").attach()
 		first.hello(nil)
 		second := first.from("192.0.2.8:40001").attach()
-		second.answersTo(l.self.Address)
+		second.answersTo(l.Self.Address)
 		partner.raw(frame(partner, second, 0))
 		partner.reports()
 
@@ -76,7 +76,7 @@ func TestRelaysFollowARestartedClientToItsNewPort(t *testing.T) {
 			l.Fatal("the new port is not confirmed")
 		}
 		partner.raw(frame(partner, after, 0))
-		for p := after.next(); p == nil || p.Source() != partner.id.Address; p = after.next() {
+		for p := after.next(); p == nil || p.Source() != partner.ID.Address; p = after.next() {
 			if p == nil {
 				l.Fatal("the frame does not arrive at the new port")
 			}

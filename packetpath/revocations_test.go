@@ -4,11 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -21,17 +19,14 @@ func (collector) Serve(context.Context, *packetpath.Root) {}
 
 // TestReserveCredentials: services wait for the revocations that follow a request, but only for a moment.
 func TestReserveCredentials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
-		requests := make(collector, 1)
-		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController { return requests }}
-		l.start(1, nil)
+	requests := make(collector, 1)
+	inConnectedCluster(t, 1, nil, func(r *packetpath.Root) { r.SetController(requests) }, func(l *lab) {
 		c := l.client(1, "192.0.2.7:40000").attach()
-		c.askNetwork(vl2.MakeNetworkID(l.self.Address, 1))
+		c.askNetwork(vl2.MakeNetworkID(l.Self.Address, 1))
 		l.root.ReserveCredentials(<-requests)
 		out := l.root.NewMessenger()
 		serviceSends := func() bool {
-			return out.ToDevice(&c.id.Identity, packetpath.ReturnPath{}, vl1.VerbNetworkCredentials, []byte{0})
+			return out.ToDevice(&c.ID.Identity, packetpath.ReturnPath{}, vl1.VerbNetworkCredentials, []byte{0})
 		}
 		if serviceSends() {
 			t.Error("services do not wait")
@@ -52,11 +47,8 @@ func TestRequestAtAnotherMember(t *testing.T) {
 
 func requestAtAnotherMember(t *testing.T, wasThere bool) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		time.Sleep(30 * 365 * 24 * time.Hour) // see inCluster
-		requests := make(collector, 1)
-		l := &lab{T: t, net: udptest.NewNetwork(), self: identity(t, 0), controller: func() packetpath.NetworkController { return requests }}
-		l.start(2, nil)
+	requests := make(collector, 1)
+	inConnectedCluster(t, 2, nil, func(r *packetpath.Root) { r.SetController(requests) }, func(l *lab) {
 		if wasThere {
 			l.clientAt(0, 1, "192.0.2.7:30000").attach()
 			time.Sleep(10 * time.Second)
@@ -65,16 +57,16 @@ func requestAtAnotherMember(t *testing.T, wasThere bool) {
 		time.Sleep(time.Second)
 
 		otherRoot := l.clientAt(0, 1, "198.51.100.1:9993")
-		request := &vl1.NetworkConfigRequest{Network: uint64(vl2.MakeNetworkID(l.self.Address, 1)), Rest: []byte{0, 0}}
-		relayed := vl1.AppendNetworkConfigRequest(otherRoot.packet(vl1.VerbNetworkConfigRequest), request)
+		request := &vl1.NetworkConfigRequest{Network: uint64(vl2.MakeNetworkID(l.Self.Address, 1)), Rest: []byte{0, 0}}
+		relayed := vl1.AppendNetworkConfigRequest(otherRoot.Packet(vl1.VerbNetworkConfigRequest), request)
 		relayed.SetHops(1)
 		otherRoot.send(relayed)
 
-		asked, out := <-requests, l.nodes[0].root.NewMessenger()
+		asked, out := <-requests, l.nodes[0].Root.NewMessenger()
 		config := make([]byte, 1000)
 		_, _ = rand.Read(config) // so that it does not shrink
 		out.Answer(asked, config)
-		out.PushRevocations(l.self.Address, device.id.Address, asked, []byte{0})
+		out.PushRevocations(l.Self.Address, device.ID.Address, asked, []byte{0})
 		out.Flush()
 		for _, want := range []vl1.Verb{vl1.VerbOK, vl1.VerbNetworkCredentials} {
 			if p := device.next(); p == nil || p.Verb() != want {

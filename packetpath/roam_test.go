@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -19,19 +20,19 @@ func (c *client) reports() (external, introduced []netip.AddrPort) {
 	silent := *c
 	silent.mute = true
 	for p := silent.next(); p != nil; p = silent.next() {
-		if p.Source() != c.self.Address {
+		if p.Source() != c.Root.Address {
 			continue
 		}
 		switch p.Verb() {
 		case vl1.VerbEcho:
-			c.send(vl1.AppendOKEcho(c.packet(vl1.VerbOK), p.ID(), nil))
+			c.send(vl1.AppendOKEcho(c.Packet(vl1.VerbOK), p.ID(), nil))
 		case vl1.VerbHello:
 			var h vl1.Hello
-			if err := vl1.DecodeHello(slices.Clone(p), &c.key, &h); err != nil {
+			if err := vl1.DecodeHello(slices.Clone(p), &c.Key, &h); err != nil {
 				c.Fatal(err)
 			}
 			external = append(external, h.SentTo)
-			c.answerHello(p)
+			c.raw(c.answerTo(p))
 		case vl1.VerbRendezvous:
 			r, _ := vl1.DecodeRendezvous(p)
 			introduced = append(introduced, r.Endpoint)
@@ -44,12 +45,12 @@ func (c *client) reports() (external, introduced []netip.AddrPort) {
 func (c *client) roam(to string) *client {
 	c.Helper()
 	moved := c.from(to)
-	moved.send(moved.packet(vl1.VerbNop))
+	moved.send(moved.Packet(vl1.VerbNop))
 	p, _ := moved.word()
 	if p == nil || p.Verb() != vl1.VerbEcho {
 		c.Fatalf("the new endpoint %s got %v, want an ECHO", to, p)
 	}
-	moved.send(vl1.AppendOKEcho(moved.packet(vl1.VerbOK), p.ID(), nil))
+	moved.send(vl1.AppendOKEcho(moved.Packet(vl1.VerbOK), p.ID(), nil))
 	return moved
 }
 
@@ -70,7 +71,7 @@ func TestThePartnerOfAPeerThatRoamsIsResetAndIntroduced(t *testing.T) {
 			a, b := l.partners()
 			moved := a.roam("198.51.100.7:40000")
 			external, introduced := b.reports()
-			if want := []netip.AddrPort{netip.AddrPortFrom(b.at.v4.Addr(), 0), b.addr}; !slices.Equal(external, want) {
+			if want := []netip.AddrPort{netip.AddrPortFrom(b.at.V4.Addr(), 0), b.addr}; !slices.Equal(external, want) {
 				l.Errorf("%d members: the partner's HELLOs report %v, want %v", members, external, want)
 			}
 			if !slices.Equal(introduced, []netip.AddrPort{moved.addr}) {
@@ -113,10 +114,10 @@ func TestAPeerCannotResetItsPartnerAllTheTime(t *testing.T) {
 func TestADeviceThatWasShutOutGetsNoNewAddress(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.partners()
-		l.apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
-		l.apply(authorize(a.id.Address, true))
-		l.apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
+		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(authorize(a.ID.Address, true))
+		l.Apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
 		a.roam("198.51.100.7:40000")
 		if external, introduced := b.reports(); len(external)+len(introduced) != 0 {
 			l.Errorf("the refused partner got HELLOs that report %v, and was introduced to %v", external, introduced)
@@ -127,12 +128,12 @@ func TestADeviceThatWasShutOutGetsNoNewAddress(t *testing.T) {
 // A device uses the TCP relay of another root, and that root fails just after UDP has begun to work again.
 func TestTheDirectPathIsTriedWhenARelayFallsSilent(t *testing.T) {
 	inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
-		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.signs.Public(), Roots: []vl1.Root{
-			{Identity: l.self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].v4}},
-			{Identity: identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
+		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{
+			{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].V4}},
+			{Identity: devicetest.Identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
 		}}
-		planet.Sign(l.signs)
-		l.apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		planet.Sign(l.PlanetKey)
+		l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
 		direct := l.client(1, "192.0.2.7:40000").attach()
 		relayed := direct.roam("198.51.100.1:39001")
 		for began := time.Now(); time.Since(began) < 10*time.Second; {
@@ -179,14 +180,14 @@ func TestARelayedPacketFromANewEndpointGetsNoMoreThanItsSize(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if p, _ := l.root.Peer(a.id.Address); len(p.Paths) != 1 || l.count(packetpath.Roams) != 0 {
+		if p, _ := l.root.Peer(a.ID.Address); len(p.Paths) != 1 || l.count(packetpath.Roams) != 0 {
 			l.Errorf("the peer has the paths %+v, want only its own", p.Paths)
 		}
 	})
 }
 
 func FuzzMemberMessage(f *testing.F) {
-	a, b := identity(f, 1).Address, identity(f, 2).Address
+	a, b := devicetest.Identity(f, 1).Address, devicetest.Identity(f, 2).Address
 	f.Add(byte(1), vl1.AppendEndpoint(b.Append(a.Append([]byte{3})), netip.MustParseAddrPort("198.51.100.8:1")))
 	f.Add(byte(14), append(a.Append(nil), 4))
 	f.Add(byte(15), b.Append(a.Append(nil)))
@@ -194,12 +195,12 @@ func FuzzMemberMessage(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind byte, body []byte) {
 		inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
 			c := l.client(1, "192.0.2.7:40000").attach()
-			links := l.nodes[0].links
+			links := l.nodes[0].Links
 			links.Begin()
 			links.Message(2, kind, body)
 			links.End()
 			c.reports()
-			c.ok(vl1.VerbEcho, c.send(c.packet(vl1.VerbEcho)))
+			c.ok(vl1.VerbEcho, c.send(c.Packet(vl1.VerbEcho)))
 		})
 	})
 }
@@ -212,14 +213,14 @@ func TestAStandbyLearnsTheNewAddressWhileItMeasuresThePeer(t *testing.T) {
 		c.hello(nil)
 		c.live(10 * time.Second)
 		const kindProbe = 9
-		standby := l.nodes[1].links
+		standby := l.nodes[1].Links
 		standby.Begin()
-		standby.Message(1, kindProbe, append(c.id.Address.Append(nil), 4))
+		standby.Message(1, kindProbe, append(c.ID.Address.Append(nil), 4))
 		standby.End()
 		_ = c.conn.Close()
 		moved := &probedClient{client: c.roam("198.51.100.7:40000")}
 		moved.live(4 * time.Second)
-		l.nodes[0].stop()
+		l.nodes[0].Stop()
 		l.lose(1)
 		if moved.live(time.Second); len(moved.redirects) == 0 {
 			t.Error("the new address got no redirect from the standby")

@@ -17,7 +17,7 @@ import (
 func (l *lab) behindNAT(a netip.AddrPort) {
 	var mu sync.Mutex // guards open
 	open := map[netip.AddrPort]time.Time{}
-	l.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
+	l.Net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 		mu.Lock()
 		defer mu.Unlock()
 		if from == a {
@@ -41,24 +41,24 @@ func TestAStandbyTakesAClientBehindANAT(t *testing.T) {
 			t.Fatalf("%d times sent to a standby, redirected to %v", c.rendezvous, c.redirects)
 		}
 		for _, n := range l.nodes[1:] {
-			if p, ok := n.root.Peer(c.id.Address); ok && len(p.Paths) != 0 {
+			if p, ok := n.Root.Peer(c.ID.Address); ok && len(p.Paths) != 0 {
 				t.Errorf("a standby has learnt %+v", p.Paths)
 			}
 		}
-		l.nodes[0].stop()
+		l.nodes[0].Stop()
 		l.lose(1)
 		c.live(time.Second)
 		if len(c.redirects) == 0 {
 			t.Fatal("no redirect")
 		}
-		i := slices.IndexFunc(l.nodes, func(n *node) bool { return n.v4 == c.redirects[0] })
+		i := slices.IndexFunc(l.nodes, func(n *node) bool { return n.V4 == c.redirects[0] })
 		if i < 1 {
 			t.Fatalf("redirected to %v", c.redirects[0])
 		}
 		c.at = l.nodes[i]
 		c.hello(nil)
 		c.live(5 * time.Second)
-		if p, ok := c.at.root.Peer(c.id.Address); !ok || len(p.Paths) != 1 || !p.Paths[0].Confirmed {
+		if p, ok := c.at.Root.Peer(c.ID.Address); !ok || len(p.Paths) != 1 || !p.Paths[0].Confirmed {
 			t.Errorf("its new member has %+v", p.Paths)
 		}
 		if n := len(c.redirects); n <= fsm.RescuePins || len(slices.Compact(c.redirects)) != 1 {
@@ -72,9 +72,9 @@ func TestAStandbyIgnoresARepeatedAnswer(t *testing.T) {
 	inCluster(t, 2, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
 		l.rescue(nil)
 		standby := l.nodes[1]
-		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000"), near: standby.v4}
-		l.net.SetFate(func(_, to netip.AddrPort, _ []byte) (f udptest.Fate) {
-			if to == standby.v4 {
+		c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000"), near: standby.V4}
+		l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) (f udptest.Fate) {
+			if to == standby.V4 {
 				f.Extra = 1
 			}
 			return f
@@ -93,14 +93,14 @@ func TestAClientForgetsADeadMemberAtOnceIfAnotherHasItsOtherFamily(t *testing.T)
 		l.rescue(nil)
 		l.clientAt(0, 1, "192.0.2.7:40000").attach()
 		c := l.clientAt(1, 1, "[2001:db8::7]:40000").attach()
-		l.nodes[0].stop()
+		l.nodes[0].Stop()
 		l.lose(1)
 		p := c.next()
 		for p != nil && p.Verb() != vl1.VerbPushDirectPaths {
 			p = c.next()
 		}
 		paths, _ := vl1.DecodePushDirectPaths(p, nil)
-		if want := []vl1.DirectPath{{Flags: vl1.PathRedirect, Endpoint: c.at.v6}, {Endpoint: c.at.v4}}; !slices.Equal(paths, want) {
+		if want := []vl1.DirectPath{{Flags: vl1.PathRedirect, Endpoint: c.at.V6}, {Endpoint: c.at.V4}}; !slices.Equal(paths, want) {
 			t.Errorf("pushed %+v, want a redirect and an offer of the lost family: %+v", paths, want)
 		}
 	})
@@ -116,10 +116,10 @@ func TestASilentAddressGetsNoMoreThanItHasSent(t *testing.T) {
 				c.hello(nil)
 				c.live(time.Minute)
 				forged := &probedClient{client: c.from("192.0.2.99:40000")}
-				echo := forged.packet(vl1.VerbEcho)
-				forged.sendTo(l.nodes[at].v4, echo)
+				echo := forged.Packet(vl1.VerbEcho)
+				forged.sendTo(l.nodes[at].V4, echo)
 				c.live(10 * time.Second)
-				l.nodes[0].stop()
+				l.nodes[0].Stop()
 				l.lose(1)
 				c.live(time.Minute)
 				got := 0

@@ -186,8 +186,8 @@ func TestLostConnections(t *testing.T) {
 	l.until("the others know of both connections", func() bool {
 		return l.members[1].services.Stats().Flows == 2 && l.members[2].services.Stats().Flows == 2
 	})
-	l.members[0].dead.Store(true)
-	l.apply(&fsm.MemberDown{ID: 1, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{2, 3}})
+	l.members[0].CutOff.Store(true)
+	l.Apply(&fsm.MemberDown{ID: 1, Epoch: 1, Cause: fsm.DownLost, Witnesses: []table.MemberID{2, 3}})
 	first.move(l.members[2])
 	for i, c := range []net.Conn{a, b} {
 		if _, err := c.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "reset") {
@@ -229,7 +229,7 @@ func TestForeignMessages(t *testing.T) {
 	packet := append(bytes.Clone(id), 0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0, 10, 1, 0, 101, 10, 1, 0, 1, 0, 99, 0, 80, 0, 0, 0, 1, 0, 0, 0, 1, 0x50, 2, 1, 1, 0, 0, 0, 0)
 	for kind := range byte(7) {
 		for _, body := range [][]byte{nil, tuple, append([]byte{1}, tuple...), packet, append(bytes.Clone(id), 6, 0, 80, 3, 'w', 'e', 'b')} {
-			whole := append(m.id.Address.Append([]byte{1, kind, 0, 2, 0, 1}), body...)
+			whole := append(m.ID.Address.Append([]byte{1, kind, 0, 2, 0, 1}), body...)
 			for size := range len(whole) + 1 {
 				l.services.FromMember(whole[:size])
 				damaged := bytes.Clone(whole)

@@ -1,23 +1,17 @@
 package services_test
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/link/channel"
@@ -30,13 +24,13 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/internal/roottest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
-	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -44,83 +38,19 @@ import (
 // patience is a timeout that is long enough for a busy machine.
 const patience = 30 * time.Second
 
-var rootAt = netip.MustParseAddrPort("10.0.0.1:9993")
-
 // lab is a root with services on an in-memory network. All members apply each log entry immediately.
 type lab struct {
 	testing.TB
-	net      *udptest.Network
-	self     *vl1.SecretIdentity
+	*roottest.Cluster
 	id       vl2.NetworkID
 	members  []*member
 	services *services.Services // of the first member
-	index    uint64
-	mu       sync.Mutex // guards index and the log
-	stop     func()     // ends all members, and waits for them
 }
 
 // member is one member of the root.
 type member struct {
-	*lab
-	id       table.MemberID
-	at       netip.AddrPort
-	fsm      *fsm.FSM
+	*roottest.Member
 	services *services.Services
-	root     *packetpath.Root
-	links    *packetpath.Receiver
-	stop     func()
-	arriving chan func(*member) // from other members
-	dead     atomic.Bool        // it neither sends to other members nor receives from them
-}
-
-// Send implements [packetpath.LinkSender]. Packets stay in order: connections of this IP stack may stall if they do not.
-func (m *member) Send(to uint16, peer uint64, b []byte) error {
-	b = bytes.Clone(b)
-	select {
-	case m.members[to-1].arriving <- func(o *member) {
-		if !o.dead.Load() && !m.dead.Load() {
-			o.links.Deliver(vl1.Address(peer), b)
-		}
-	}:
-	default:
-	}
-	return nil
-}
-
-// hear receives what other members send.
-func (m *member) hear(ctx context.Context) {
-	for {
-		select {
-		case f := <-m.arriving:
-			m.links.Begin()
-			f(m)
-			m.links.End()
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// Notify implements [packetpath.LinkSender].
-func (m *member) Notify(uint16, byte, []byte) error { return nil }
-
-// Flush implements [packetpath.LinkSender].
-func (m *member) Flush() {}
-
-func identities(t testing.TB) (all []*vl1.SecretIdentity) {
-	t.Helper()
-	b, err := os.ReadFile("../../transport/vl1/testdata/identities.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for lines := bufio.NewScanner(bytes.NewReader(b)); lines.Scan() && len(all) < 8; {
-		id, err := vl1.ParseSecretIdentity(lines.Text())
-		if err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, id)
-	}
-	return all
 }
 
 // newLab starts a root whose network has a service at 10.1.0.1.
@@ -132,19 +62,11 @@ func newLab(t testing.TB, change func(*network.Network), options func(*services.
 // newCluster is newLab with several members.
 func newCluster(t testing.TB, members int, change func(*network.Network), options func(*services.Options)) *lab {
 	t.Helper()
-	l := &lab{TB: t, net: udptest.NewNetwork(), self: identities(t)[0]}
-	l.id = vl2.MakeNetworkID(l.self.Address, 1)
-	for i := range members {
-		m := &member{lab: l, id: table.MemberID(i + 1), arriving: make(chan func(*member), 1<<12), at: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 9993)}
-		var err error
-		if m.fsm, err = fsm.New(fsm.Options{}); err != nil {
-			t.Fatal(err)
-		}
-		l.members = append(l.members, m)
-	}
-	l.apply(&fsm.Bootstrap{ID: [16]byte{1}, Name: "test", Root: l.self.Identity, Created: time.Now().UnixMilli()})
-	for _, m := range l.members {
-		l.apply(&fsm.MemberUp{ID: m.id, Name: fmt.Sprint("m", m.id), Endpoints: []netip.AddrPort{m.at}, Version: "test"})
+	l := &lab{TB: t, Cluster: roottest.New(t, members)}
+	l.id = vl2.MakeNetworkID(l.Self.Address, 1)
+	for _, m := range l.Members {
+		m.Announce()
+		l.members = append(l.members, &member{Member: m})
 	}
 	n := network.Network{
 		ID: l.id, Name: "lan", Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.1.0.0/16")}, {Target: netip.MustParsePrefix("fd01::/64")}},
@@ -154,14 +76,9 @@ func newCluster(t testing.TB, members int, change func(*network.Network), option
 		change(&n)
 	}
 	const set = network.NetworkName | network.NetworkRoutes | network.NetworkRules | network.NetworkServices | network.NetworkAssign | network.NetworkTags | network.NetworkCapabilities
-	l.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: set, To: n}})
-	l.stop = func() {
-		for _, m := range l.members {
-			m.stop()
-		}
-	}
+	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: set, To: n}})
 	for _, m := range l.members {
-		m.start(options)
+		l.start(m, options)
 	}
 	l.services = l.members[0].services
 	return l
@@ -180,63 +97,28 @@ func (i issuer) Credentials(n *network.Network, _ []netip.Addr) (*vl2.Credential
 
 func (i issuer) Androids(vl2.NetworkID) []vl1.Address { return i.androids }
 
-func (m *member) start(options func(*services.Options)) {
-	m.Helper()
-	sockets, err := packetpath.Listen([]netip.AddrPort{m.at}, 1, m.net.Listen, udp.Options{})
-	if err != nil {
-		m.Fatal(err)
-	}
-	ro := packetpath.Options{
-		Member: m.id, Identity: m.self, View: m.fsm.View(), Sink: m.lab, Groups: packetpath.NewGroupTable(packetpath.GroupLimits{}),
-		Limits: packetpath.DefaultLimits(), Version: packetpath.Version{Major: 1}, Sockets: sockets,
-	}
-	if len(m.members) > 1 {
-		ro.Link = func() packetpath.LinkSender { return m }
-	}
-	root := packetpath.New(ro)
-	m.root, m.links = root, root.NewReceiver()
+func (l *lab) start(m *member, options func(*services.Options)) {
+	l.Helper()
 	o := services.Options{
-		Member: m.id, Self: m.self.Identity, View: m.fsm.View(), Log: slog.New(slog.DiscardHandler),
-		Controller: issuer{self: m.self},
+		Member: m.ID, Self: l.Self.Identity, View: m.FSM.View(), Log: slog.New(slog.DiscardHandler), Controller: issuer{self: l.Self},
 	}
 	if options != nil {
 		options(&o)
 	}
 	m.services = services.New(o)
-	root.SetServices(m.services)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go m.hear(ctx)
-	go func() { done <- root.Run(ctx) }()
-	m.stop = sync.OnceFunc(func() {
-		cancel()
-		if err := <-done; err != nil {
-			m.Error(err)
-		}
-	})
-	m.Cleanup(m.stop)
-	m.until("the services run", func() bool { return m.services.Stats().Networks > 0 })
+	m.Start(func(o *packetpath.Options) { o.Sink = l }, func(r *packetpath.Root) { r.SetServices(m.services) })
+	l.until("the services run", func() bool { return m.services.Stats().Networks > 0 })
 }
 
-// Offer implements [packetpath.Sink].
-func (l *lab) Offer([]fsm.Observation) {}
-
-func (l *lab) apply(c fsm.Command) {
-	l.Helper()
-	b, err := fsm.Encode(c)
-	if err != nil {
-		l.Fatal(err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.index++
-	fsm.Stamp(b, time.Now().UnixMilli())
+// stop ends all members, and waits for them.
+func (l *lab) stop() {
 	for _, m := range l.members {
-		if r := m.fsm.Apply(&raft.Log{Index: l.index, Term: 1, Type: raft.LogCommand, Data: bytes.Clone(b)}).(fsm.Response); r.Err != nil {
-			l.Fatal(r.Err)
-		}
+		m.Stop()
 	}
 }
+
+// Offer implements [packetpath.Sink]. Only [machine.move] tells the log where a device is.
+func (l *lab) Offer([]fsm.Observation) {}
 
 func (l *lab) until(what string, ok func() bool) {
 	l.Helper()
@@ -244,7 +126,9 @@ func (l *lab) until(what string, ok func() bool) {
 		return
 	}
 	for _, m := range l.members {
-		l.Logf("member %d: %+v", m.id, m.services.Stats())
+		if m.services != nil {
+			l.Logf("member %d: %+v", m.ID, m.services.Stats())
+		}
 	}
 	l.Fatalf("not after %s: %s", patience, what)
 }
@@ -254,9 +138,8 @@ var serviceIP = netip.MustParseAddr("10.1.0.1")
 // machine is a device with its own IP stack. It talks to the root like a client, but sends IP packets without ARP or neighbour discovery.
 type machine struct {
 	*lab
-	id    *vl1.SecretIdentity
+	*devicetest.Device
 	ip    netip.Addr
-	key   vl1.Key
 	conn  udp.Conn
 	mu    sync.Mutex // guards the following fields
 	out   udp.Sender
@@ -269,8 +152,9 @@ type machine struct {
 // machine returns the device with a number from 1, authorized with the address 10.1.0.(100+number), and attached to the root.
 func (l *lab) machine(number int, change func(*network.Device)) *machine {
 	l.Helper()
-	id := identities(l)[number]
-	m := &machine{lab: l, id: id, ip: netip.AddrFrom4([4]byte{10, 1, 0, byte(100 + number)}), got: make(chan vl1.Packet, 1000)}
+	device := l.Device(number)
+	id := device.ID
+	m := &machine{lab: l, Device: device, ip: netip.AddrFrom4([4]byte{10, 1, 0, byte(100 + number)}), got: make(chan vl1.Packet, 1000)}
 	d := network.Device{
 		Network: l.id, Address: id.Address, Authorized: true, Key: id.Key, HasKey: true,
 		Addresses: []netip.Addr{m.ip, netip.AddrFrom16([16]byte{0xfd, 1, 15: byte(100 + number)})},
@@ -278,12 +162,10 @@ func (l *lab) machine(number int, change func(*network.Device)) *machine {
 	if change != nil {
 		change(&d)
 	}
-	l.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceKey | network.DeviceAddresses | network.DeviceTags | network.DeviceBridge, To: d}}})
+	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceKey | network.DeviceAddresses | network.DeviceTags | network.DeviceBridge, To: d}}})
 	var err error
-	if m.key, err = id.Agree(&l.self.Key); err != nil {
-		l.Fatal(err)
-	}
-	if m.conn, err = l.net.Listen(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 9, 0, byte(number)}), 9993), udp.Options{}); err != nil {
+	m.conn, err = l.Net.Listen(netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 9, 0, byte(number)}), 9993), udp.Options{})
+	if err != nil {
 		l.Fatal(err)
 	}
 	m.out = m.conn.NewSender(1)
@@ -351,10 +233,7 @@ func (m *machine) move(to *member) {
 	m.to = to
 	m.mu.Unlock()
 	m.until("a member has the device", func() bool { // retry, because packets get lost under load
-		hello := vl1.Hello{Protocol: 12, Major: 1, Minor: 14, Revision: 1, Clock: uint64(time.Now().UnixMilli()), Identity: m.id.Identity, SentTo: to.at}
-		p := vl1.AppendHello(m.packet(vl1.VerbHello), &hello, &m.key)
-		vl1.Armor(p, &m.key, vl1.SuitePoly1305)
-		m.raw(p)
+		m.raw(m.Hello(to.V4))
 		tick, late := time.NewTicker(time.Millisecond), time.After(3*time.Second) // the root sends an ECHO every two seconds
 		defer tick.Stop()
 		for answered := false; ; {
@@ -362,7 +241,7 @@ func (m *machine) move(to *member) {
 			case p := <-m.got:
 				answered = answered || p.Verb() == vl1.VerbOK
 			case <-tick.C:
-				if answered && to.root.Reaches(m.id.Address) {
+				if answered && to.Root.Reaches(m.ID.Address) {
 					return true
 				}
 			case <-late:
@@ -370,33 +249,20 @@ func (m *machine) move(to *member) {
 			}
 		}
 	})
-	self, _ := to.fsm.View().State().Member(to.id)
-	m.apply(fsm.Changes{{Address: m.id.Address, Key: m.id.Key, HasKey: true, V4: m.conn.LocalAddr(), Member: to.id, Epoch: self.Epoch}})
-}
-
-var packetIDs struct {
-	sync.Mutex
-	last uint64
-}
-
-func (m *machine) packet(v vl1.Verb) vl1.Packet {
-	packetIDs.Lock()
-	defer packetIDs.Unlock()
-	packetIDs.last += 0x9e3779b97f4a7c15
-	return vl1.NewPacket(make([]byte, 0, vl1.MaxPacket), packetIDs.last, m.self.Address, m.id.Address, v)
+	m.Apply(fsm.Changes{{Address: m.ID.Address, Key: m.ID.Key, HasKey: true, V4: m.conn.LocalAddr(), Member: to.ID, Epoch: to.Epoch()}})
 }
 
 func (m *machine) raw(b []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, _ = m.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: m.to.at}})
+	_, _ = m.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: m.to.V4}})
 }
 
 // send sends a packet, in fragments if it is large.
 func (m *machine) send(verb vl1.Verb, payload []byte) {
-	p := append(m.packet(verb), payload...)
+	p := append(m.Packet(verb), payload...)
 	p.SetFragmented(len(p) > vl1.MTU)
-	vl1.Armor(p, &m.key, vl1.SuiteSalsa)
+	m.Seal(p)
 	if len(p) <= vl1.MTU {
 		m.raw(p)
 		return
@@ -405,13 +271,12 @@ func (m *machine) send(verb vl1.Verb, payload []byte) {
 }
 
 func (m *machine) frame(etherType uint16, content []byte) {
-	b := binary.BigEndian.AppendUint64(nil, uint64(m.lab.id))
+	b := binary.BigEndian.AppendUint64(nil, uint64(m.id))
 	m.send(vl1.VerbFrame, append(binary.BigEndian.AppendUint16(b, etherType), content...))
 }
 
 // read answers the challenges of the root, and gives IP packets to the stack.
 func (m *machine) read() {
-	assembler := vl1.NewAssembler(16, 16)
 	batch := make([]udp.Message, 16)
 	for i := range batch {
 		batch[i].Buf = make([]byte, vl1.MaxPacket)
@@ -425,32 +290,18 @@ func (m *machine) read() {
 			return
 		}
 		for i := range batch[:n] {
-			b := bytes.Clone(batch[i].Buf[:batch[i].N])
-			p := vl1.Packet(b)
-			if vl1.IsFragment(b) {
-				p = assembler.Fragment(vl1.Fragment(b), rootAt.Addr(), time.Now().UnixMilli())
-			} else if p.Fragmented() {
-				p = assembler.Head(p, rootAt.Addr(), time.Now().UnixMilli())
-			}
-			if len(p) > 0 {
-				m.receive(bytes.Clone(p))
+			p, err := m.Hear(batch[i].Buf[:batch[i].N], batch[i].Addr, m.raw)
+			if err != nil {
+				m.Error(err)
+			} else if p != nil {
+				m.receive(p)
 			}
 		}
 	}
 }
 
 func (m *machine) receive(p vl1.Packet) {
-	if err := vl1.Dearmor(p, &m.key); err != nil {
-		m.Error(err)
-		return
-	}
-	switch p.Verb() {
-	case vl1.VerbEcho:
-		ok := vl1.AppendOKEcho(m.packet(vl1.VerbOK), p.ID(), p.Payload())
-		vl1.Armor(ok, &m.key, vl1.SuiteSalsa)
-		m.raw(ok)
-		return
-	case vl1.VerbFrame:
+	if p.Verb() == vl1.VerbFrame {
 		f, err := vl1.DecodeFrame(p)
 		if err != nil {
 			m.Error(err)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/transport/vl1"
@@ -81,7 +82,7 @@ func TestConnections(t *testing.T) {
 
 // arp returns a request of a device for an address.
 func arp(m *machine, sender, target netip.Addr) []byte {
-	b := append([]byte{0, 1, 8, 0, 6, 4, 0, 1}, m.lab.id.MAC(m.id.Address)...)
+	b := append([]byte{0, 1, 8, 0, 6, 4, 0, 1}, m.lab.id.MAC(m.ID.Address)...)
 	b = append(append(b, sender.AsSlice()...), 0, 0, 0, 0, 0, 0)
 	return append(b, target.AsSlice()...)
 }
@@ -93,7 +94,7 @@ func TestWhoHasTheService(t *testing.T) {
 	m := l.machine(1, nil)
 	group := binary.BigEndian.AppendUint64(nil, uint64(l.id))
 	group = append(group, 0x04)
-	group = append(append(group, l.id.MAC(m.id.Address)...), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
+	group = append(append(group, l.id.MAC(m.ID.Address)...), 0xff, 0xff, 0xff, 0xff, 0xff, 0xff)
 	group = append(append(group, serviceIP.AsSlice()...), 0x08, 0x06)
 	for i, ask := range []func(target netip.Addr){
 		func(target netip.Addr) { m.frame(0x0806, arp(m, m.ip, target)) },                                  // a unicast check
@@ -110,7 +111,7 @@ func TestWhoHasTheService(t *testing.T) {
 			}
 		}
 		f, err := vl1.DecodeFrame(m.expect(vl1.VerbFrame))
-		want := append([]byte{0, 1, 8, 0, 6, 4, 0, 2}, l.id.MAC(l.self.Address)...)
+		want := append([]byte{0, 1, 8, 0, 6, 4, 0, 2}, l.id.MAC(l.Self.Address)...)
 		if want = append(want, serviceIP.AsSlice()...); err != nil || f.EtherType != 0x0806 || !bytes.Equal(f.Payload[:18], want) {
 			t.Errorf("question %d: answer %x, %v", i, f.Payload, err)
 		}
@@ -151,7 +152,7 @@ func TestGuards(t *testing.T) {
 	if n := l.services.Stats().Counters[services.Sent]; n != 1 {
 		t.Errorf("%d answers", n)
 	}
-	l.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: network.Device{Network: l.id, Address: m.id.Address}}}})
+	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: network.Device{Network: l.id, Address: m.ID.Address}}}})
 	before := l.services.Stats().Counters[services.Denied]
 	m.frame(0x0800, ping(m.ip))
 	l.until("a device that was shut out is denied", func() bool { return l.services.Stats().Counters[services.Denied] > before })
@@ -160,11 +161,11 @@ func TestGuards(t *testing.T) {
 // TestAndroid: a device with Android gets the address of a service before it asks.
 func TestAndroid(t *testing.T) {
 	t.Parallel()
-	all := identities(t)
-	l := newLab(t, nil, func(o *services.Options) { o.Controller = issuer{all[0], []vl1.Address{all[1].Address}} })
+	root, android := devicetest.Identity(t, 0), devicetest.Identity(t, 1)
+	l := newLab(t, nil, func(o *services.Options) { o.Controller = issuer{root, []vl1.Address{android.Address}} })
 	m := l.machine(1, nil)
 	f, err := vl1.DecodeFrame(m.expect(vl1.VerbFrame))
-	want := append(l.id.MAC(l.self.Address), serviceIP.AsSlice()...)
+	want := append(l.id.MAC(l.Self.Address), serviceIP.AsSlice()...)
 	if err != nil || f.EtherType != 0x0806 || !bytes.Equal(f.Payload[8:18], want) || !bytes.Equal(f.Payload[24:28], m.ip.AsSlice()) {
 		t.Errorf("it gets %x, %v", f.Payload, err)
 	}
@@ -178,7 +179,7 @@ func TestNothingStays(t *testing.T) {
 		return strings.Contains(string(all[:runtime.Stack(all, true)]), what)
 	}
 	set := func(s ...network.Service) {
-		l.apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: s}}})
+		l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: s}}})
 	}
 	if running("services.(*node)") {
 		t.Error("an IP stack runs that no device uses")
@@ -223,7 +224,7 @@ func TestChangedAddress(t *testing.T) {
 		} else {
 			next.Services = next.Services[1:]
 		}
-		l.apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: next}})
+		l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: next}})
 		all.Services = next.Services
 		_ = c.SetReadDeadline(time.Now().Add(patience))
 		if _, err := c.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "reset") {
@@ -263,7 +264,7 @@ func TestRenamed(t *testing.T) {
 	defer c.Close()
 	exchange(t, c, 100)
 	s := network.Service{Name: "names", Addresses: []netip.Addr{serviceIP}, Names: true}
-	l.apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: []network.Service{s}}}})
+	l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: []network.Service{s}}}})
 	l.until("the server starts again", func() bool { return started.Load() == 2 })
 }
 
@@ -402,13 +403,13 @@ func TestBridge(t *testing.T) {
 	printer := []byte{2, 1, 1, 1, 1, 1}
 	send := func(m *machine, ip netip.Addr) {
 		b := append(binary.BigEndian.AppendUint64(nil, uint64(l.id)), 0)
-		b = append(append(append(b, l.id.MAC(l.self.Address)...), printer...), 0x08, 0x00)
+		b = append(append(append(b, l.id.MAC(l.Self.Address)...), printer...), 0x08, 0x00)
 		m.send(vl1.VerbExtFrame, append(b, ping(ip)...))
 	}
 	free := netip.MustParseAddr("10.1.0.77")
 	send(m, free)
 	p := m.expect(vl1.VerbExtFrame).Payload()
-	if !bytes.Equal(p[9:15], printer) || !bytes.Equal(p[15:21], l.id.MAC(l.self.Address)) || !bytes.Equal(p[23+16:23+20], free.AsSlice()) {
+	if !bytes.Equal(p[9:15], printer) || !bytes.Equal(p[15:21], l.id.MAC(l.Self.Address)) || !bytes.Equal(p[23+16:23+20], free.AsSlice()) {
 		t.Errorf("the answer is %x", p)
 	}
 	send(m, other.ip)
@@ -428,8 +429,8 @@ func TestStaticAddress(t *testing.T) {
 	l := newCluster(t, 2, forwards, all.options)
 	m, other := l.machine(1, nil), l.machine(2, nil)
 	change := func(set network.Fields) {
-		d := network.Device{Network: l.id, Address: m.id.Address}
-		l.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: set, To: d}}})
+		d := network.Device{Network: l.id, Address: m.ID.Address}
+		l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: set, To: d}}})
 	}
 	change(network.DeviceAddresses) // its IP stack keeps them
 	exchange(t, connect(t, m), 1000)
@@ -453,7 +454,7 @@ func TestNewTagsReachSilentDevices(t *testing.T) {
 	l := newLab(t, func(n *network.Network) { n.Tags = []network.Tag{{ID: 7, HasDefault: true}} }, nil)
 	m := l.machine(1, nil)
 	tags := network.Network{ID: l.id, ServiceTags: []vl2.Tag{{ID: 7, Value: 1}}}
-	l.apply(&fsm.Network{Change: network.Change{Set: network.NetworkServiceTags, To: tags}})
+	l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServiceTags, To: tags}})
 	shown, ok := vl2.DecodeMembership(m.expect(vl1.VerbNetworkCredentials).Payload())
 	if !ok || shown.Issued != 2 { // the issuer of tests takes the revision as the time
 		t.Errorf("the device gets the credentials of revision %d, want 2", shown.Issued)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -17,18 +18,16 @@ import (
 // device is a minimal ZeroTier client in the same city as its member. It sends requests and records the answers. No packet between it
 // and its member is lost, so every missing answer needs an explanation.
 type device struct {
+	*devicetest.Device
 	w    *world
 	n    int
 	id   *vl1.SecretIdentity
-	key  vl1.Key
 	at   *host
 	root netip.AddrPort
 	addr netip.AddrPort
 	conn udp.Conn
 
-	minor      uint8          // of the version that it reports
-	parts      *vl1.Assembler // guarded by mu
-	hasStandby bool           // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
+	hasStandby bool // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
 
 	unplugged atomic.Bool // it sends nothing
 
@@ -82,17 +81,15 @@ func (w *world) device(h *host, v6 bool) *device {
 	w.devices++
 	d := &device{
 		w: w, n: n, at: h, id: identities(w, identityOfDevices+n, 1)[0], open: map[uint64]question{}, met: map[vl1.Address]netip.AddrPort{},
-		minor: 12, parts: vl1.NewAssembler(2, 2),
 		root: h.endpoints()[0], addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 1, byte(n >> 8), byte(n)}), clientPort),
 	}
 	if v6 {
 		d.root, d.addr = h.endpoints()[1], netip.AddrPortFrom(netip.AddrFrom16([16]byte{0: 0xfd, 1: 1, 14: byte(n >> 8), 15: byte(n)}), clientPort)
 	}
-	var err error
-	if d.key, err = d.id.Agree(&w.identity.Key); err != nil {
-		w.Fatal(err)
-	}
+	d.Device = devicetest.New(w, d.id, w.root())
+	d.Version, d.PlanetID, d.PlanetTimestamp = devicetest.Version{Protocol: 11, Major: 1, Minor: 12}, 1, 1
 	w.place(h.city, false, d.addr.Addr())
+	var err error
 	if d.conn, err = w.udp.Listen(d.addr, udp.Options{}); err != nil {
 		w.Fatal(err)
 	}
@@ -118,26 +115,11 @@ func (d *device) listen(conn udp.Conn) {
 	}
 }
 
-// assemble returns the packet that a datagram completes, or nil.
-func (d *device) assemble(b []byte) vl1.Packet {
-	if vl1.IsFragment(b) {
-		return d.parts.Fragment(vl1.Fragment(b), d.addr.Addr(), time.Now().UnixMilli())
-	}
-	p, err := vl1.ParsePacket(b)
-	if err != nil {
-		return nil
-	}
-	if p.Fragmented() {
-		return d.parts.Head(p, d.addr.Addr(), time.Now().UnixMilli())
-	}
-	return p
-}
-
 func (d *device) hear(b []byte, from netip.AddrPort) {
 	rootOf := d.w.root().Address
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := d.assemble(b)
+	p, _ := d.Read(b)
 	if p == nil {
 		return
 	}
@@ -148,34 +130,29 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		}
 		return
 	}
-	id := p.ID()
-	if p = opened(p, &d.key); p == nil || d.system != nil && d.system(p) {
+	if d.system != nil && d.system(p) {
 		return
 	}
 	now := time.Now()
 	switch p.Verb() {
-	case vl1.VerbHello: // a member probes a device that it remembers
-		var h vl1.Hello
-		if vl1.DecodeHello(p, &d.key, &h) == nil {
-			ok := vl1.OKHello{Clock: h.Clock, Protocol: 11, Major: 1, Minor: d.minor, SeenAt: d.root}
-			d.send(vl1.AppendOKHello(d.packet(vl1.VerbOK), id, &ok), vl1.SuiteSalsa)
-		}
-	case vl1.VerbEcho:
-		if !d.hasStandby {
+	case vl1.VerbHello, vl1.VerbEcho: // a member probes a device that it remembers
+		if !d.hasStandby || p.Verb() == vl1.VerbHello {
 			from = d.root
 		}
-		d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, p.Payload()))
+		if answer, err := d.Answer(p, from); err == nil {
+			d.sendTo(from, answer)
+		}
 	case vl1.VerbRendezvous:
 		if r, err := vl1.DecodeRendezvous(p); err == nil {
 			d.met[r.Peer] = r.Endpoint
 			if d.hasStandby && r.Peer == rootOf {
-				d.sendTo(r.Endpoint, d.packet(vl1.VerbEcho))
+				d.sendTo(r.Endpoint, d.Seal(d.Packet(vl1.VerbEcho)))
 			}
 		}
 	case vl1.VerbNetworkConfig:
 		if d.joined != nil {
 			d.joined.heard(p.Payload(), from.Addr(), true)
-			d.sendTo(from, vl1.AppendOKEcho(d.packet(vl1.VerbOK), id, confirmationOf(p.Payload())))
+			d.sendTo(from, d.Seal(vl1.AppendOKEcho(d.Packet(vl1.VerbOK), p.ID(), confirmationOf(p.Payload()))))
 		}
 	case vl1.VerbError:
 		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
@@ -205,38 +182,14 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 	}
 }
 
-// opened returns a packet decrypted and decompressed, or nil.
-func opened(p vl1.Packet, key *vl1.Key) vl1.Packet {
-	if vl1.Dearmor(p, key) != nil {
-		return nil
-	}
-	if p.Compressed() {
-		p, _ = vl1.Decompress(p, make([]byte, vl1.MaxPacket))
-	}
-	return p
-}
+func (d *device) send(p vl1.Packet) { d.raw(d.Seal(p)) }
 
-func (d *device) packet(v vl1.Verb) vl1.Packet {
-	return vl1.NewPacket(make([]byte, 0, 512), rand.Uint64(), d.w.root().Address, d.id.Address, v)
-}
+func (d *device) raw(b []byte) { d.sendTo(d.root, b) }
 
-func (d *device) send(p vl1.Packet, s vl1.Suite) {
-	vl1.Armor(p, &d.key, s)
-	d.raw(p)
-}
-
-func (d *device) sendTo(to netip.AddrPort, p vl1.Packet) {
-	vl1.Armor(p, &d.key, vl1.SuiteSalsa)
+func (d *device) sendTo(to netip.AddrPort, b []byte) {
 	if !d.unplugged.Load() {
-		_, _ = d.out.Write([]udp.Message{{Buf: p, N: len(p), Addr: to}})
+		_, _ = d.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: to}})
 	}
-}
-
-func (d *device) raw(b []byte) {
-	if d.unplugged.Load() {
-		return
-	}
-	_, _ = d.out.Write([]udp.Message{{Buf: b, N: len(b), Addr: d.root}})
 }
 
 // ask sends a question.
@@ -246,20 +199,16 @@ func (d *device) ask(k int, about *device) {
 	q := question{kind: k, from: d.at.number, to: d.at.number, at: time.Now()}
 	switch k {
 	case askHello:
-		h := vl1.Hello{
-			Protocol: 11, Major: 1, Minor: d.minor, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity, SentTo: d.root,
-			HasPlanet: true, PlanetID: 1, PlanetTimestamp: 1,
-		}
-		p := vl1.AppendHello(d.packet(vl1.VerbHello), &h, &d.key)
+		p := d.Hello(d.root)
 		d.open[p.ID()] = q
-		d.send(p, vl1.SuitePoly1305)
+		d.raw(p)
 	case askWhois:
-		p := vl1.AppendWhois(d.packet(vl1.VerbWhois), about.id.Address)
+		p := vl1.AppendWhois(d.Packet(vl1.VerbWhois), about.id.Address)
 		d.open[p.ID()] = q
-		d.send(p, vl1.SuiteSalsa)
+		d.send(p)
 	default:
 		q.to = about.at.number
-		p := vl1.NewPacket(make([]byte, 0, 100), rand.Uint64(), about.id.Address, d.id.Address, vl1.VerbFrame)
+		p := d.PacketTo(about.id.Address, vl1.VerbFrame)
 		d.open[p.ID()] = q
 		d.w.carry(p.ID(), d)
 		d.raw(append(p, "for the other one alone"...))

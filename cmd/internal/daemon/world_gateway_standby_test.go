@@ -28,7 +28,7 @@ func (o *office) cutOffFromStandby(d *laptop) {
 func (d *laptop) echoToMember() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.send(d.packet(vl1.VerbEcho), vl1.SuiteSalsa)
+	d.send(d.Packet(vl1.VerbEcho))
 }
 
 func (o *office) awaitState(gateway *laptop, want string) {

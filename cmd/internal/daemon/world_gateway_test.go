@@ -61,7 +61,7 @@ func (l *laptop) forward(payload []byte) {
 	copy(pong[12:16], ping[16:20])
 	copy(pong[16:20], ping[12:16])
 	pong[8], pong[20] = 63, 0 // the TTL, and the type of ICMP
-	l.send(append(l.packet(vl1.VerbFrame), answer...), vl1.SuiteSalsa)
+	l.send(append(l.Packet(vl1.VerbFrame), answer...))
 }
 
 // isNextHop reports whether a via was announced.

@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -284,7 +285,7 @@ func (s *stock) overhear(b []byte, from netip.AddrPort) {
 		controller = s.g.hosted
 	}
 	key, _ := s.id.Agree(&controller.Key)
-	if p = opened(p, &key); p == nil {
+	if p, _ = devicetest.Open(p, &key); p == nil {
 		return
 	}
 	chunk := p.Payload()

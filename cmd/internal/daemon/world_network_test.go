@@ -47,7 +47,7 @@ func (l *laptop) heardError(code vl1.ErrorCode) {
 		l.refused++
 	} else if l.membership.Certificate() != nil {
 		l.called, l.presented = time.Now(), l.issued
-		l.send(append(l.packet(vl1.VerbNetworkCredentials), l.membership.Credentials()...), vl1.SuiteSalsa)
+		l.send(append(l.Packet(vl1.VerbNetworkCredentials), l.membership.Credentials()...))
 	}
 }
 
@@ -92,7 +92,7 @@ func (l *laptop) renew() {
 	}
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
 	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, l.revision), uint64(l.configured))
-	l.send(vl1.AppendNetworkConfigRequest(l.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}), vl1.SuiteSalsa)
+	l.send(vl1.AppendNetworkConfigRequest(l.Packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}))
 }
 
 // live sends HELLOs and renews the configuration like a client, until ctx ends.

@@ -442,7 +442,7 @@ func networkStages() map[*problem.Kind]stage {
 			time.Sleep(30 * time.Second)
 			clone := l.device(l.hosts[0], false)
 			clone.mu.Lock()
-			clone.id, clone.key = original.id, original.key
+			clone.id, clone.Device = original.id, original.Device
 			clone.mu.Unlock()
 			l.joinAs(clone)
 		}),

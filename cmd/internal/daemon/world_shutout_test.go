@@ -253,7 +253,7 @@ func TestOldClientsWithoutQuorum(t *testing.T) {
 	inPrivateNetwork(t, 3, func(l *lan) {
 		in := l.joinAt(l.hosts[0], l.hosts[1])
 		old := l.device(l.hosts[0], false)
-		old.minor = 4
+		old.Version.Minor = 4
 		d, _ := l.joinAs(old)
 		d.mu.Lock()
 		d.membership.Before166 = true

@@ -72,7 +72,7 @@ func (s *system) handle(p vl1.Packet) bool {
 	case p.Verb() == vl1.VerbFrame:
 		s.receive(p.Source(), binary.BigEndian.Uint16(b[8:]), b[frameStart:])
 	case p.Verb() == vl1.VerbExtFrame && len(b) == 9:
-		s.send(append(vl1.AppendOK(s.packet(vl1.VerbOK), vl1.VerbExtFrame, p.ID()), b[:8]...), vl1.SuiteSalsa)
+		s.send(append(vl1.AppendOK(s.Packet(vl1.VerbOK), vl1.VerbExtFrame, p.ID()), b[:8]...))
 	case p.Verb() == vl1.VerbExtFrame:
 		b = b[9+3+24*int(b[11])+vl1.AddressLen+vl1.SignatureLen:] // after the certificate
 		s.receive(p.Source(), binary.BigEndian.Uint16(b[12:]), b[extHeader:])
@@ -82,7 +82,7 @@ func (s *system) handle(p vl1.Packet) bool {
 		for i := range s.rules {
 			s.rules[i].Length = 0 // the filter reports only whole copies
 		}
-		s.send(append(vl1.AppendOK(s.packet(vl1.VerbOK), vl1.VerbEcho, p.ID()), b[:16]...), vl1.SuiteSalsa)
+		s.send(append(vl1.AppendOK(s.Packet(vl1.VerbOK), vl1.VerbEcho, p.ID()), b[:16]...))
 		return false
 	case p.Verb() != vl1.VerbNetworkConfig:
 		return false
@@ -105,9 +105,9 @@ func (s *system) filter(from, to vl1.Address, etherType uint16, b []byte) (passe
 		flags = 0x04
 	}
 	if verdict.Action == vl2.ActionRedirect || verdict.Action == vl2.ActionAccept && copyTo != 0 {
-		p := append(binary.BigEndian.AppendUint64(s.packet(vl1.VerbExtFrame), uint64(s.in)), flags)
+		p := append(binary.BigEndian.AppendUint64(s.Packet(vl1.VerbExtFrame), uint64(s.in)), flags)
 		p = binary.BigEndian.AppendUint16(append(append(p, s.in.MAC(to)...), s.in.MAC(from)...), etherType)
-		s.send(append(p, b[:min(len(b), 128)]...), vl1.SuiteSalsa)
+		s.send(append(p, b[:min(len(b), 128)]...))
 	}
 	return verdict.Action == vl2.ActionAccept
 }
@@ -174,7 +174,7 @@ func (s *system) transmit(to vl1.Address, etherType uint16, b []byte) {
 	p := vl1.NewPacket(make([]byte, 0, 1024), rand.Uint64(), to, s.id.Address, vl1.VerbFrame)
 	p = vl1.AppendFrame(p, &vl1.Frame{Network: uint64(s.in), EtherType: etherType, Payload: b})
 	if to == s.w.root().Address {
-		s.send(p, vl1.SuiteSalsa)
+		s.send(p)
 	} else {
 		s.raw(p)
 	}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
+	"net/netip"
 	"strings"
 	"sync"
 	"syscall"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -26,8 +27,6 @@ const (
 // watcher probes members as clients do: it keeps sending HELLOs to each endpoint. A member is down if its port is closed or it does not
 // answer for watchDeaf. Two members must never be down at once.
 type watcher struct {
-	root vl1.Identity
-
 	mu      sync.Mutex // guards the following
 	down    map[string]time.Time
 	hellos  int
@@ -45,13 +44,15 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &watcher{root: root, down: map[string]time.Time{}}
+	w := &watcher{down: map[string]time.Time{}}
 	var wg sync.WaitGroup
 	for i, m := range members {
 		name, at := m.Args[1], m.UDP.String()
+		self := devicetest.New(t, ids[i%len(ids)], root)
+		self.Version = devicetest.Version{Protocol: 11}
 		// The first answer waits for identity validation, which has a low priority.
-		testenv.Waiter{Limit: time.Minute, Pause: watchEvery}.Poll(func() bool { return w.hello(ids[i%len(ids)], at) == nil })
-		wg.Go(func() { w.look(ctx, ids[i%len(ids)], name, at) })
+		testenv.Waiter{Limit: time.Minute, Pause: watchEvery}.Poll(func() bool { return w.hello(self, at) == nil })
+		wg.Go(func() { w.look(ctx, self, name, at) })
 	}
 	var once sync.Once
 	stop = func() string {
@@ -68,7 +69,7 @@ func watch(t *testing.T, root vl1.Identity, members []*procs.Member) (stop func(
 	return stop
 }
 
-func (w *watcher) look(ctx context.Context, self *vl1.SecretIdentity, name, at string) {
+func (w *watcher) look(ctx context.Context, self *devicetest.Device, name, at string) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
 	last := time.Now() // time of the last answer
@@ -117,20 +118,13 @@ func (w *watcher) saw(name string, asked time.Time, answered, down bool) {
 }
 
 // hello sends one HELLO and waits for the answer.
-func (w *watcher) hello(self *vl1.SecretIdentity, at string) error {
-	key, err := self.Agree(&w.root.Key)
-	if err != nil {
-		return err
-	}
+func (w *watcher) hello(self *devicetest.Device, at string) error {
 	conn, err := net.Dial("udp", at)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	h := vl1.Hello{Protocol: 11, Clock: uint64(time.Now().UnixMilli()), Identity: self.Identity}
-	p := vl1.AppendHello(vl1.NewPacket(nil, rand.Uint64(), w.root.Address, self.Address, vl1.VerbHello), &h, &key)
-	vl1.Armor(p, &key, vl1.SuitePoly1305)
-	if _, err := conn.Write(p); err != nil {
+	if _, err := conn.Write(self.Hello(netip.AddrPort{})); err != nil {
 		return err
 	}
 	_ = conn.SetReadDeadline(time.Now().Add(watchWait))

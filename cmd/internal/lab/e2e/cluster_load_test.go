@@ -42,12 +42,7 @@ const (
 )
 
 func (c *caller) call() {
-	h := vl1.Hello{
-		Protocol: 11, Major: 1, Minor: 12, Clock: uint64(time.Now().UnixMilli()), Identity: c.id.Identity,
-		HasPlanet: true, PlanetID: c.world.ID, PlanetTimestamp: c.world.Timestamp,
-	}
-	p := vl1.AppendHello(c.packet(vl1.VerbHello), &h, &c.key)
-	vl1.Armor(p, &c.key, vl1.SuitePoly1305)
+	p := c.Hello(netip.AddrPort{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, at := range c.open {
@@ -71,20 +66,8 @@ func (c *caller) listen() {
 			}
 			continue
 		}
-		p, err := vl1.ParsePacket(buf[:n])
-		if err != nil || p.Source() != c.root.Address {
-			continue
-		}
-		id := p.ID()
-		if vl1.Dearmor(p, &c.key) != nil {
-			continue
-		}
-		switch p.Verb() {
-		case vl1.VerbEcho:
-			ok := vl1.AppendOKEcho(c.packet(vl1.VerbOK), id, p.Payload())
-			vl1.Armor(ok, &c.key, vl1.SuiteSalsa)
-			_, _ = c.conn.Write(ok)
-		case vl1.VerbOK:
+		p, _ := c.Hear(buf[:n], c.rootEndpoint(), func(answer []byte) { _, _ = c.conn.Write(answer) })
+		if p != nil && p.Source() == c.Root.Address && p.Verb() == vl1.VerbOK {
 			_, to, _, err := vl1.DecodeOK(p)
 			if err != nil {
 				continue

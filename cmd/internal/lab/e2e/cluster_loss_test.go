@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -50,15 +51,13 @@ func (d *device) talk(ctx context.Context, about vl1.Address) (sum talk) {
 	const patience = 3 * time.Second // allows for a busy machine
 	lastHello := time.Now()          // the caller has just sent a HELLO
 	for ctx.Err() == nil {
-		p := vl1.AppendWhois(d.packet(vl1.VerbWhois), about)
-		suite := vl1.SuiteSalsa
+		p := d.Seal(vl1.AppendWhois(d.Packet(vl1.VerbWhois), about))
 		if time.Since(lastHello) > 2*time.Second { // a root answers one HELLO per second
-			h := vl1.Hello{Protocol: 11, Major: 1, Minor: 12, Clock: uint64(time.Now().UnixMilli()), Identity: d.id.Identity}
-			p, suite = vl1.AppendHello(d.packet(vl1.VerbHello), &h, &d.key), vl1.SuitePoly1305
+			p = d.Hello(netip.AddrPort{})
 			lastHello = time.Now()
 		}
 		id, began := p.ID(), time.Now()
-		d.send(p, suite)
+		d.write(p)
 		sum.asked++
 		if !d.answered(id, patience) {
 			sum.lost++

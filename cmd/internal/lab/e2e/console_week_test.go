@@ -311,7 +311,7 @@ func TestWeekInBrowser(t *testing.T) {
 	s.ctl("token", "create", "--note", "third machine")
 	eventually(t, "the list shows that the cluster relays for the printer", func() bool {
 		all[2].join(t, s.home) // the list marks only devices that are online, and the first request may be minutes ago
-		all[0].send(vl1.NewPacket(make([]byte, 0, 1500), 1, all[2].id.Address, all[0].id.Address, vl1.VerbEcho), vl1.SuiteSalsa)
+		all[0].send(vl1.NewPacket(make([]byte, 0, 1500), 1, all[2].ID.Address, all[0].ID.Address, vl1.VerbEcho))
 		b.do(chromedp.Navigate(b.base + "/devices?search=printer"))
 		return b.evaluate(`String(document.querySelectorAll(".relayed").length)`) == "1"
 	})

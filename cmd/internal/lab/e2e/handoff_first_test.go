@@ -28,10 +28,10 @@ func TestFirstHandoff(t *testing.T) {
 					defer s.explain()
 					time.Sleep(time.Duration(seed) * 1_370 * time.Millisecond % (30 * time.Second))
 					to := r.other(from)
-					r.target.Store(uint32(to.id))
+					r.target.Store(uint32(to.ID))
 					r.until("both attached", 75*time.Second, func() bool {
 						rec := s.record()
-						return rec.V4Member == to.id && rec.V6Member == to.id && fsm.LevelRedirects(&rec, false)+fsm.LevelRedirects(&rec, true) == 0
+						return rec.V4Member == to.ID && rec.V6Member == to.ID && fsm.LevelRedirects(&rec, false)+fsm.LevelRedirects(&rec, true) == 0
 					})
 					if c := r.counters(); c.HandoffsFailed+c.HandoffsVoid > 0 {
 						r.Errorf("%+v", c)
@@ -48,11 +48,11 @@ func TestFirstHandoff(t *testing.T) {
 // blockFrom drops all packets from a member to the client, or lets them through again.
 func (s *labClient) blockFrom(n *rootNode, deaf bool) {
 	for _, c := range s.conns {
-		for _, m := range [2]netip.Addr{n.v4.Addr(), n.v6.Addr()} {
+		for _, m := range [2]netip.Addr{n.V4.Addr(), n.V6.Addr()} {
 			if deaf {
-				s.net.CutOneWay(m, c.LocalAddr().Addr())
+				s.Net.CutOneWay(m, c.LocalAddr().Addr())
 			} else {
-				s.net.Heal(m, c.LocalAddr().Addr())
+				s.Net.Heal(m, c.LocalAddr().Addr())
 			}
 		}
 	}
@@ -69,8 +69,8 @@ func TestHandoffToTargetThatIsNotHeard(t *testing.T) {
 				defer s.explain()
 				to := r.other(from)
 				if settledFamily(family) { // move it to the target and back first
-					r.target.Store(uint32(to.id))
-					r.until("at the target", 90*time.Second, func() bool { rec := s.record(); return rec.V4Member == to.id })
+					r.target.Store(uint32(to.ID))
+					r.until("at the target", 90*time.Second, func() bool { rec := s.record(); return rec.V4Member == to.ID })
 					time.Sleep(time.Minute)
 					r.target.Store(uint32(from))
 					r.until("back again", 90*time.Second, func() bool { rec := s.record(); return rec.V4Member == from })
@@ -78,7 +78,7 @@ func TestHandoffToTargetThatIsNotHeard(t *testing.T) {
 				time.Sleep(time.Minute)
 				s.blockFrom(to, true)
 				obeyed, _ := s.pushes()
-				r.target.Store(uint32(to.id))
+				r.target.Store(uint32(to.ID))
 				r.until("redirected", 90*time.Second, func() bool { now, _ := s.pushes(); return len(now) > len(obeyed) })
 				r.until("served again", 5*time.Second, s.served)
 				time.Sleep(20 * time.Second)
@@ -150,10 +150,10 @@ func TestHandoffByRendezvousToUnreachableTarget(t *testing.T) {
 		defer s.explain()
 		to := r.other(from)
 		for _, c := range s.conns {
-			r.net.Cut(c.LocalAddr().Addr(), to.v4.Addr())
+			r.Net.Cut(c.LocalAddr().Addr(), to.V4.Addr())
 		}
-		r.target.Store(uint32(to.id))
-		r.until("given up", 90*time.Second, func() bool { rec := s.record(); return rec.Handoff.Fails == 1 && rec.Handoff.Failed == to.id })
+		r.target.Store(uint32(to.ID))
+		r.until("given up", 90*time.Second, func() bool { rec := s.record(); return rec.Handoff.Fails == 1 && rec.Handoff.Failed == to.ID })
 		time.Sleep(time.Minute)
 		if rec := s.record(); s.at() != from || rec.V4Member != from || !s.served() {
 			r.Errorf("at %d, attached to %d", s.at(), rec.V4Member)
@@ -169,10 +169,10 @@ func TestHandoffByRendezvous(t *testing.T) {
 				s, from := r.joinAttached("1.0", !v6, v6)
 				defer s.explain()
 				to := r.other(from)
-				r.target.Store(uint32(to.id))
-				r.until("moved", 90*time.Second, func() bool { rec := s.record(); return s.at() == to.id && member(&rec, v6) == to.id })
+				r.target.Store(uint32(to.ID))
+				r.until("moved", 90*time.Second, func() bool { rec := s.record(); return s.at() == to.ID && member(&rec, v6) == to.ID })
 				time.Sleep(10 * time.Minute)
-				if rec := s.record(); s.at() != to.id || member(&rec, v6) != to.id || !s.served() {
+				if rec := s.record(); s.at() != to.ID || member(&rec, v6) != to.ID || !s.served() {
 					r.Errorf("at %d, attached to %d", s.at(), member(&rec, v6))
 				}
 				if c := r.counters(); c.HandoffsDone != 1 || c.HandoffsFailed+c.HandoffsVoid+c.HandoffsRefused != 0 {

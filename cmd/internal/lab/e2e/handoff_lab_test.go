@@ -1,12 +1,10 @@
 package e2e_test
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,11 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/internal/roottest"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/udp"
@@ -31,41 +29,25 @@ const (
 	toCommit = 40 * time.Millisecond // from a proposal until the log has it
 	toFollow = 20 * time.Millisecond // until a member has applied it
 	lostIn   = 2 * time.Second       // from a crash until the others detect it
+
+	lastIdentity = 19 // clients take their identities from here downwards
 )
 
-// roots is a root of three members with real packet paths, on an in-memory network in virtual time. Its log has one writer and no Raft.
-// Each member applies the log with a short delay.
+// roots is a root of three members with real packet paths, on an in-memory network in virtual time. Its log and its links have delays.
 type roots struct {
 	*testing.T
-	net     *udptest.Network
-	self    *vl1.SecretIdentity
+	*roottest.Cluster
 	world   *vl1.World
-	signs   *vl1.SigningKey
 	nodes   []*rootNode
 	clients []*labClient
 	target  atomic.Uint32 // the member that steering picks for all peers; 0: peers stay
-	stuck   atomic.Bool   // there is no quorum
-
-	mu   sync.Mutex // guards log and ids
-	log  [][]byte
-	ids  []*vl1.SecretIdentity
-	seed uint64 // of the clients
+	seed    uint64        // of the clients
 }
 
 // rootNode is one member.
 type rootNode struct {
 	*roots
-	id     table.MemberID
-	v4, v6 netip.AddrPort
-	second uint16 // an additional client port; 0: none
-	fsm    *fsm.FSM
-	links  *packetpath.Receiver
-	root   *packetpath.Root
-	epoch  atomic.Uint32
-	alive  atomic.Bool
-	stop   context.CancelFunc
-	ended  chan struct{}
-	grown  chan struct{} // capacity 1; signals new log entries
+	*roottest.Member
 }
 
 // withRoots runs f with members 1 to 3. The planet lists only the first listed members.
@@ -79,117 +61,29 @@ func withRootsOn(t *testing.T, second [3]uint16, listed int, f func(*roots)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(27 * 365 * 24 * time.Hour) // the log's clock starts in 2020, a synctest bubble in 2000
-		r := &roots{T: t, net: udptest.NewNetwork(), seed: 7}
-		r.identities()
-		r.self = r.ids[0]
-		r.net.SetFate(udptest.Lossy(1, 0, oneWay, 0))
-		var err error
-		if r.signs, err = vl1.GenerateSigningKey(); err != nil {
-			t.Fatal(err)
+		r := &roots{T: t, Cluster: roottest.New(t, 3), seed: 7}
+		r.Net.SetFate(udptest.Lossy(1, 0, oneWay, 0))
+		r.Delays = roottest.Delays{Link: oneWay, Commit: toCommit, Apply: toFollow}
+		for i, m := range r.Members {
+			m.SecondPort = second[i]
+			r.nodes = append(r.nodes, &rootNode{r, m})
 		}
-		r.world = &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: r.signs.Public(), Roots: []vl1.Root{{Identity: r.self.Identity}}}
-		for i := range 3 {
-			n := &rootNode{
-				roots: r, id: table.MemberID(i + 1), second: second[i], grown: make(chan struct{}, 1),
-				v4: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 9993),
-				v6: netip.AddrPortFrom(netip.AddrFrom16([16]byte{0xfd, 15: byte(i + 1)}), 9993),
-			}
-			if n.fsm, err = fsm.New(fsm.Options{}); err != nil {
-				t.Fatal(err)
-			}
-			r.nodes = append(r.nodes, n)
-			if i < listed {
-				r.world.Roots[0].Endpoints = append(r.world.Roots[0].Endpoints, n.endpoints()...)
-			}
+		r.world = r.Publish(roottest.PlanetTimestamp, r.Members[:listed]...)
+		for _, n := range r.nodes {
+			n.start()
 		}
-		r.world.Sign(r.signs)
-		r.put(&fsm.Bootstrap{ID: [16]byte{1}, Name: "test", Root: r.self.Identity, Created: time.Now().UnixMilli()})
-		r.put(&fsm.PublishPlanet{World: r.world.AppendBinary(nil)})
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		defer func() {
 			for _, s := range r.clients {
 				s.leave()
 			}
-			for _, n := range r.nodes {
-				n.crash()
-			}
 			cancel()
 			wg.Wait()
 		}()
-		for _, n := range r.nodes {
-			wg.Go(func() { n.follow(ctx) })
-		}
-		for _, n := range r.nodes {
-			n.start()
-		}
 		wg.Go(func() { r.collectHealth(ctx) })
 		f(r)
 	})
-}
-
-func (r *roots) identities() {
-	f, err := os.Open("../../../../transport/vl1/testdata/identities.txt")
-	if err != nil {
-		r.Fatal(err)
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan() && len(r.ids) < 20; {
-		id, err := vl1.ParseSecretIdentity(lines.Text())
-		if err != nil {
-			r.Fatal(err)
-		}
-		r.ids = append(r.ids, id)
-	}
-}
-
-// put appends an entry to the log at once.
-func (r *roots) put(c fsm.Command) {
-	b, err := fsm.Encode(c)
-	if err != nil {
-		r.Error(err)
-		return
-	}
-	r.mu.Lock()
-	fsm.Stamp(b, time.Now().UnixMilli())
-	r.log = append(r.log, b)
-	r.mu.Unlock()
-	for _, n := range r.nodes {
-		select {
-		case n.grown <- struct{}{}:
-		default:
-		}
-	}
-}
-
-// propose appends an entry as soon as there is a quorum, as proposers do.
-func (r *roots) propose(c fsm.Command) {
-	time.AfterFunc(toCommit, func() {
-		if r.stuck.Load() {
-			r.propose(c)
-			return
-		}
-		r.put(c)
-	})
-}
-
-// follow applies the log at one member.
-func (n *rootNode) follow(ctx context.Context) {
-	for index := 0; ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-n.grown:
-		}
-		time.Sleep(toFollow)
-		n.mu.Lock()
-		fresh := n.log[index:]
-		n.mu.Unlock()
-		for _, b := range fresh {
-			index++
-			n.fsm.Apply(&raft.Log{Index: uint64(index), Term: 1, Type: raft.LogCommand, Data: append([]byte(nil), b...)})
-		}
-	}
 }
 
 // collectHealth acts as the leader: it proposes health reports for the live members.
@@ -203,141 +97,47 @@ func (r *roots) collectHealth(ctx context.Context) {
 		}
 		h := new(fsm.Health)
 		for _, n := range r.nodes {
-			if n.alive.Load() {
-				h.Reports = append(h.Reports, fsm.HealthReport{Member: n.id, Epoch: uint16(n.epoch.Load())})
+			if n.Runs() {
+				h.Reports = append(h.Reports, fsm.HealthReport{Member: n.ID, Epoch: n.Epoch()})
 			}
 		}
-		r.propose(h)
+		r.Propose(h)
 	}
-}
-
-func (n *rootNode) endpoints() []netip.AddrPort {
-	all := []netip.AddrPort{n.v4, n.v6}
-	if n.second != 0 {
-		all = append(all, netip.AddrPortFrom(n.v4.Addr(), n.second), netip.AddrPortFrom(n.v6.Addr(), n.second))
-	}
-	return all
 }
 
 // start starts a new incarnation of the member.
 func (n *rootNode) start() {
 	n.Helper()
-	n.put(&fsm.MemberUp{ID: n.id, Name: fmt.Sprint("m", n.id), Endpoints: n.endpoints()})
+	n.Announce()
 	time.Sleep(2 * toFollow)
-	m, _ := n.fsm.View().State().Member(n.id)
-	n.epoch.Store(uint32(m.Epoch))
-	sockets, err := packetpath.Listen(n.endpoints(), 1, n.net.Listen, udp.Options{})
-	if err != nil {
-		n.Fatal(err)
-	}
-	n.root = packetpath.New(packetpath.Options{
-		Sockets: sockets, Member: n.id, Identity: n.self, View: n.fsm.View(), Sink: n, Groups: packetpath.NewGroupTable(packetpath.GroupLimits{}),
-		Limits: packetpath.DefaultLimits(), Version: packetpath.Version{Major: 1}, KeepWarm: 25 * time.Second,
-		Link: func() packetpath.LinkSender { return &nodeLink{from: n} }, Handoffs: n, Steer: n.steer,
-	})
-	n.links = n.root.NewReceiver()
-	ctx, cancel := context.WithCancel(context.Background())
-	n.stop, n.ended = cancel, make(chan struct{})
-	n.alive.Store(true)
-	go func() {
-		defer close(n.ended)
-		if err := n.root.Run(ctx); err != nil {
-			n.Error(err)
-		}
-	}()
-}
-
-// crash stops the member without notifying the others.
-func (n *rootNode) crash() {
-	if n.alive.Swap(false) {
-		n.stop()
-		<-n.ended
-	}
+	n.Start(func(o *packetpath.Options) { o.KeepWarm, o.Handoffs, o.Steer = 25*time.Second, n.Member, n.steer }, nil)
 }
 
 // lose crashes the member, and marks it as down in the log after lostIn.
 func (n *rootNode) lose() {
-	down := &fsm.MemberDown{ID: n.id, Epoch: uint16(n.epoch.Load()), Cause: fsm.DownLost}
+	down := &fsm.MemberDown{ID: n.ID, Epoch: n.Epoch(), Cause: fsm.DownLost}
 	for _, o := range n.nodes {
-		if o.alive.Load() && o != n {
-			down.Witnesses = append(down.Witnesses, o.id)
+		if o.Runs() && o != n {
+			down.Witnesses = append(down.Witnesses, o.ID)
 		}
 	}
-	n.crash()
-	time.AfterFunc(lostIn, func() { n.propose(down) })
+	n.Stop()
+	time.AfterFunc(lostIn, func() { n.Propose(down) })
 }
 
 // steer sends all peers to the target. A draining member sends its peers to the first member that may take them.
 func (n *rootNode) steer(state *fsm.State, rec *table.Record, v6 bool) table.MemberID {
-	if m, ok := state.Member(n.id); ok && m.Draining() {
+	if m, ok := state.Member(n.ID); ok && m.Draining() {
 		for _, o := range n.nodes {
-			if state.MayHandOff(rec, v6, n.id, uint16(n.epoch.Load()), o.id) == fsm.Accepted {
-				return o.id
+			if state.MayHandOff(rec, v6, n.ID, n.Epoch(), o.ID) == fsm.Accepted {
+				return o.ID
 			}
 		}
 	}
-	if to := table.MemberID(n.target.Load()); to != n.id {
+	if to := table.MemberID(n.target.Load()); to != n.ID {
 		return to
 	}
 	return 0
-}
-
-// Offer implements [packetpath.Sink].
-func (n *rootNode) Offer(observations []fsm.Observation) {
-	changes := make(fsm.Changes, 0, len(observations))
-	for _, s := range observations {
-		c := fsm.Change{
-			Address: s.Identity.Address, Key: s.Identity.Key, HasKey: true, Member: n.id, Epoch: uint16(n.epoch.Load()),
-			Protocol: s.Protocol, Major: s.Major, Minor: s.Minor, Revision: s.Revision, Planet: s.Planet,
-		}
-		if s.Endpoint.Addr().Is4() {
-			c.V4 = s.Endpoint
-		} else if s.Endpoint.IsValid() {
-			c.V6 = s.Endpoint
-		}
-		changes = append(changes, c)
-	}
-	n.propose(changes)
-}
-
-// OfferHandoffs implements [packetpath.HandoffSink].
-func (n *rootNode) OfferHandoffs(steps []fsm.Handoff) {
-	n.propose(append(fsm.Handoffs(nil), steps...))
-}
-
-// nodeLink is a link without cryptography.
-type nodeLink struct {
-	from  *rootNode
-	queue []func()
-}
-
-func (w *nodeLink) later(to table.MemberID, f func(c *packetpath.Receiver)) {
-	w.queue = append(w.queue, func() {
-		if n := w.from.nodes[to-1]; n.alive.Load() {
-			n.links.Begin()
-			f(n.links)
-			n.links.End()
-		}
-	})
-}
-
-func (w *nodeLink) Send(member uint16, peer uint64, b []byte) error {
-	b = append([]byte(nil), b...)
-	w.later(table.MemberID(member), func(c *packetpath.Receiver) { c.Deliver(vl1.Address(peer), b) })
-	return nil
-}
-
-func (w *nodeLink) Notify(member uint16, kind byte, body []byte) error {
-	body = append([]byte(nil), body...)
-	w.later(table.MemberID(member), func(c *packetpath.Receiver) { c.Message(uint16(w.from.id), kind, body) })
-	return nil
-}
-
-func (w *nodeLink) Flush() {
-	for _, f := range w.queue {
-		time.AfterFunc(oneWay, f)
-	}
-	w.queue = nil
 }
 
 // labClient is a model of a real client on the network.
@@ -364,14 +164,11 @@ func (r *roots) join(family string, v4, v6 bool) *labClient {
 	if err != nil {
 		r.Fatal(err)
 	}
-	r.mu.Lock()
-	id := r.ids[len(r.ids)-1]
-	r.ids = r.ids[:len(r.ids)-1]
-	r.mu.Unlock()
+	n := byte(lastIdentity - len(r.clients))
+	id := devicetest.Identity(r, int(n))
 	s := &labClient{roots: r, events: make(chan func()), done: make(chan struct{}), hellos: map[netip.AddrPort]int{}}
 	o := client.Options{Family: fam, Identity: id, Planet: r.world, Seed: r.seed}
 	var addrs []netip.AddrPort
-	n := byte(len(r.ids))
 	if v4 {
 		o.Sockets[0] = 2
 		addrs = append(addrs, netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 9993), netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 29993))
@@ -383,12 +180,13 @@ func (r *roots) join(family string, v4, v6 bool) *labClient {
 	if s.c, err = client.New(o); err != nil {
 		r.Fatal(err)
 	}
-	if s.key, err = id.Agree(&r.self.Key); err != nil {
+	s.key, err = id.Agree(&r.Self.Key)
+	if err != nil {
 		r.Fatal(err)
 	}
 	var senders []udp.Sender
 	for local, at := range addrs {
-		conn, err := r.net.Listen(at, udp.Options{})
+		conn, err := r.Net.Listen(at, udp.Options{})
 		if err != nil {
 			r.Fatal(err)
 		}
@@ -511,7 +309,7 @@ func (s *labClient) ask(f func()) {
 func (s *labClient) helloCount(n *rootNode) int {
 	s.notes.Lock()
 	defer s.notes.Unlock()
-	return s.hellos[n.v4] + s.hellos[n.v6]
+	return s.hellos[n.V4] + s.hellos[n.V6]
 }
 
 // pushes returns the redirects that the client followed, and the pushes and endpoints that it refused.
@@ -528,7 +326,7 @@ func (s *labClient) sent() bool {
 
 // paths are the client's paths to the root.
 func (s *labClient) paths() (all []client.PathInfo) {
-	s.ask(func() { all = s.c.Paths(s.self.Address, s.env.Now) })
+	s.ask(func() { all = s.c.Paths(s.Self.Address, s.env.Now) })
 	return all
 }
 
@@ -544,8 +342,8 @@ func (s *labClient) at() table.MemberID {
 
 func (r *roots) owner(ep netip.AddrPort) table.MemberID {
 	for _, n := range r.nodes {
-		if slices.Contains(n.endpoints(), ep) {
-			return n.id
+		if slices.Contains(n.Endpoints(), ep) {
+			return n.ID
 		}
 	}
 	return 0
@@ -554,8 +352,8 @@ func (r *roots) owner(ep netip.AddrPort) table.MemberID {
 // record returns the client's record from the state of a live member.
 func (s *labClient) record() (rec table.Record) {
 	for _, n := range s.nodes {
-		if n.alive.Load() {
-			n.fsm.View().Peer(s.c.Address(), &rec)
+		if n.Runs() {
+			n.FSM.View().Peer(s.c.Address(), &rec)
 			return rec
 		}
 	}
@@ -591,8 +389,8 @@ func (r *roots) joinAttached(family string, v4, v6 bool) (*labClient, table.Memb
 
 func (r *roots) counters() fsm.Counters {
 	for _, n := range r.nodes {
-		if n.alive.Load() {
-			return n.fsm.View().State().Counters
+		if n.Runs() {
+			return n.FSM.View().State().Counters
 		}
 	}
 	return fsm.Counters{}
@@ -603,7 +401,7 @@ func (r *roots) other(than ...table.MemberID) *rootNode {
 	for _, n := range r.nodes {
 		found := false
 		for _, id := range than {
-			found = found || n.id == id
+			found = found || n.ID == id
 		}
 		if !found {
 			return n

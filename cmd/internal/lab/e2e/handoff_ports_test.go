@@ -15,7 +15,7 @@ func TestHandoffToMemberWithoutThePort(t *testing.T) {
 	const second = 443
 	withRootsOn(t, [3]uint16{0: second}, 3, func(r *roots) {
 		blocked := func(on bool) {
-			r.net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
+			r.Net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
 				out, in := r.owner(to) != 0 && to.Port() != second, r.owner(from) != 0 && from.Port() != second
 				return udptest.Fate{Delay: oneWay, Drop: on && (out || in)}
 			})
@@ -28,7 +28,7 @@ func TestHandoffToMemberWithoutThePort(t *testing.T) {
 		if s.sent() || from != 1 || !s.served() {
 			r.Errorf("attached to %d and served: %v; redirected: %v", from, s.served(), s.sent())
 		}
-		r.put(&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
+		r.Apply(&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
 		r.until("redirected", time.Minute, s.sent)
 		r.until("served again", 5*time.Second, s.served)
 		blocked(false)

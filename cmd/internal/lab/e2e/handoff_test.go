@@ -45,17 +45,17 @@ func TestHandoffOfEveryFamily(t *testing.T) {
 					s, from := r.joinAttached(family, !v6, v6)
 					defer s.explain()
 					to := r.other(from)
-					r.target.Store(uint32(to.id))
-					took := r.until("moved", 30*time.Second, func() bool { return s.at() == to.id })
+					r.target.Store(uint32(to.ID))
+					took := r.until("moved", 30*time.Second, func() bool { return s.at() == to.ID })
 					r.until("attached", 10*time.Second, func() bool {
 						rec := s.record()
-						return member(&rec, v6) == to.id
+						return member(&rec, v6) == to.ID
 					})
 					old := r.nodes[from-1]
 					before := s.helloCount(old)
 					time.Sleep(5 * time.Minute)
-					if at := s.at(); at != to.id && family != "1.8" { // 1.8 chooses by latency, and all members are equally near
-						r.Errorf("five minutes later it is at %d, want %d", at, to.id)
+					if at := s.at(); at != to.ID && family != "1.8" { // 1.8 chooses by latency, and all members are equally near
+						r.Errorf("five minutes later it is at %d, want %d", at, to.ID)
 					}
 					if c := r.counters(); family != "1.8" && c.HandoffsDone != 1 || c.HandoffsFailed+c.HandoffsVoid+c.HandoffsRefused != 0 {
 						r.Errorf("%+v", c)
@@ -87,10 +87,10 @@ func TestHandoffOfBothFamiliesOfAClient(t *testing.T) {
 					rounds = 1 // 1.8 overwrites a path with that of its other socket, which loses the priority
 				}
 				for range rounds {
-					r.target.Store(uint32(to.id))
+					r.target.Store(uint32(to.ID))
 					r.until("both attached", 3*time.Minute, func() bool {
 						rec := s.record()
-						return rec.V4Member == to.id && rec.V6Member == to.id && fsm.LevelRedirects(&rec, false)+fsm.LevelRedirects(&rec, true) == 0
+						return rec.V4Member == to.ID && rec.V6Member == to.ID && fsm.LevelRedirects(&rec, false)+fsm.LevelRedirects(&rec, true) == 0
 					})
 					time.Sleep(8 * time.Minute) // two rounds of the clients with the longest contact interval
 					var live [2]int
@@ -103,10 +103,10 @@ func TestHandoffOfBothFamiliesOfAClient(t *testing.T) {
 						r.Fatalf("%d live IPv4 paths and %d live IPv6 paths", live[0], live[1])
 					}
 					rec := s.record()
-					if family != "1.8" && (rec.V4Member != to.id || rec.V6Member != to.id) {
-						r.Fatalf("attached to %d and %d, want %d", rec.V4Member, rec.V6Member, to.id)
+					if family != "1.8" && (rec.V4Member != to.ID || rec.V6Member != to.ID) {
+						r.Fatalf("attached to %d and %d, want %d", rec.V4Member, rec.V6Member, to.ID)
 					}
-					to = r.other(to.id)
+					to = r.other(to.ID)
 				}
 				if _, refused := s.pushes(); len(refused) > 0 {
 					r.Errorf("the client refused %+v", refused)
@@ -121,7 +121,7 @@ func (s *labClient) served() bool {
 	for _, p := range s.paths() {
 		if p.Chosen {
 			n := s.nodes[s.owner(p.Endpoint)-1]
-			return n.alive.Load() && p.Alive && p.Latency > 0
+			return n.Runs() && p.Alive && p.Latency > 0
 		}
 	}
 	return false
@@ -137,25 +137,25 @@ func TestHandoffToUnreachableTarget(t *testing.T) {
 					defer s.explain()
 					to := r.other(from)
 					for _, c := range s.conns {
-						r.net.Cut(c.LocalAddr().Addr(), to.v4.Addr())
-						r.net.Cut(c.LocalAddr().Addr(), to.v6.Addr())
+						r.Net.Cut(c.LocalAddr().Addr(), to.V4.Addr())
+						r.Net.Cut(c.LocalAddr().Addr(), to.V6.Addr())
 					}
-					r.target.Store(uint32(to.id))
+					r.target.Store(uint32(to.ID))
 					r.until("redirected", 30*time.Second, s.sent)
 					back := r.until("served again", 5*time.Second, s.served)
 					time.Sleep(2 * time.Second)
 					for _, p := range s.paths() {
-						if p.Endpoint == to.v4 || p.Endpoint == to.v6 {
+						if p.Endpoint == to.V4 || p.Endpoint == to.V6 {
 							r.Errorf("the dead path is still there: %+v", p)
 						}
 					}
-					if rec := s.record(); rec.Handoff.Fails != 1 || rec.Handoff.Failed != to.id {
+					if rec := s.record(); rec.Handoff.Fails != 1 || rec.Handoff.Failed != to.ID {
 						r.Errorf("%+v", rec.Handoff)
 					}
 					time.Sleep(4 * time.Minute)
 					obeyed, _ := s.pushes()
 					for _, n := range obeyed[1:] {
-						if r.owner(n.At) == to.id {
+						if r.owner(n.At) == to.ID {
 							r.Error("the client was redirected to the unreachable target again")
 						}
 					}
@@ -184,14 +184,14 @@ func TestTargetDiesDuringHandoff(t *testing.T) {
 					s, from := r.joinAttached(family, true, false)
 					defer s.explain()
 					to := r.other(from)
-					r.target.Store(uint32(to.id))
+					r.target.Store(uint32(to.ID))
 					r.until("redirected", 30*time.Second, s.sent)
 					time.Sleep(after)
 					to.lose()
 					r.target.Store(0)
 					back := r.until("served again", lostIn+5*time.Second, s.served)
 					time.Sleep(20 * time.Second)
-					if rec := s.record(); !s.served() || rec.V4Member == to.id || rec.Handoff.Target != 0 {
+					if rec := s.record(); !s.served() || rec.V4Member == to.ID || rec.Handoff.Target != 0 {
 						r.Errorf("the client has not recovered: %+v", rec)
 					}
 					r.Logf("served again after %s", back)
@@ -210,21 +210,21 @@ func TestOldMemberDiesDuringHandoff(t *testing.T) {
 					s, from := r.joinAttached(family, true, false)
 					defer s.explain()
 					to := r.other(from)
-					r.target.Store(uint32(to.id))
+					r.target.Store(uint32(to.ID))
 					r.until("redirected", 30*time.Second, s.sent)
 					time.Sleep(after)
 					r.nodes[from-1].lose()
-					r.until("served by the target", 5*time.Second, func() bool { return s.served() && s.at() == to.id })
+					r.until("served by the target", 5*time.Second, func() bool { return s.served() && s.at() == to.ID })
 					r.until("attached", 5*time.Second, func() bool {
 						rec := s.record()
-						return rec.V4Member == to.id && rec.Handoff.Target == 0
+						return rec.V4Member == to.ID && rec.Handoff.Target == 0
 					})
 					time.Sleep(time.Minute)
-					third := r.other(from, to.id)
-					r.target.Store(uint32(third.id))
+					third := r.other(from, to.ID)
+					r.target.Store(uint32(third.ID))
 					r.until("moved on", 90*time.Second, func() bool {
 						rec := s.record()
-						return s.at() == third.id && rec.V4Member == third.id
+						return s.at() == third.ID && rec.V4Member == third.ID
 					})
 				})
 			})
@@ -239,11 +239,11 @@ func TestOldMemberDiesBeforeRedirect(t *testing.T) {
 		defer s.explain()
 		to := r.other(from)
 		old := r.nodes[from-1]
-		r.target.Store(uint32(to.id))
+		r.target.Store(uint32(to.ID))
 		r.until("accepted", 30*time.Second, func() bool {
 			var rec table.Record
-			to.fsm.View().Peer(s.c.Address(), &rec)
-			return rec.Handoff.Target == to.id || s.sent()
+			to.FSM.View().Peer(s.c.Address(), &rec)
+			return rec.Handoff.Target == to.ID || s.sent()
 		})
 		if s.sent() {
 			r.Skip("too late")
@@ -253,12 +253,12 @@ func TestOldMemberDiesBeforeRedirect(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		old.start()
 		rec := s.record()
-		if s.sent() || r.nodes[to.id-1].fsm.View().State().HandoffUnderWay(&rec.Handoff) {
+		if s.sent() || r.nodes[to.ID-1].FSM.View().State().HandoffUnderWay(&rec.Handoff) {
 			r.Errorf("record %+v", rec.Handoff)
 		}
 		r.until("attached after the restart", 10*time.Minute, func() bool {
 			rec := s.record()
-			m, ok := to.fsm.View().State().Attached(&rec, false)
+			m, ok := to.FSM.View().State().Attached(&rec, false)
 			return ok && m != 0 && s.served()
 		})
 	})
@@ -270,23 +270,23 @@ func TestHandoffWithoutQuorum(t *testing.T) {
 		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
 		to := r.other(from)
-		r.stuck.Store(true)
-		r.target.Store(uint32(to.id))
+		r.NoQuorum.Store(true)
+		r.target.Store(uint32(to.ID))
 		time.Sleep(2 * time.Minute)
 		if s.sent() || s.at() != from {
 			r.Fatalf("at %d", s.at())
 		}
-		r.stuck.Store(false)
+		r.NoQuorum.Store(false)
 		r.until("redirected", 2*time.Minute, s.sent)
-		r.stuck.Store(true)
+		r.NoQuorum.Store(true)
 		time.Sleep(time.Minute)
 		if !s.served() {
 			r.Fatal("not served")
 		}
-		r.stuck.Store(false)
+		r.NoQuorum.Store(false)
 		r.until("at the target", 2*time.Minute, func() bool {
 			rec := s.record()
-			return rec.V4Member == to.id && s.at() == to.id && s.served()
+			return rec.V4Member == to.ID && s.at() == to.ID && s.served()
 		})
 	})
 }
@@ -304,15 +304,15 @@ func TestHandoffToUnpublishedMember(t *testing.T) {
 		newer := *r.world
 		newer.Timestamp++
 		newer.Roots = append(newer.Roots[:0:0], newer.Roots...)
-		newer.Roots[0].Endpoints = append(newer.Roots[0].Endpoints[:4:4], r.nodes[2].v4, r.nodes[2].v6)
-		newer.Sign(r.signs)
-		r.put(&fsm.PublishPlanet{World: newer.AppendBinary(nil)})
+		newer.Roots[0].Endpoints = append(newer.Roots[0].Endpoints[:4:4], r.nodes[2].V4, r.nodes[2].V6)
+		newer.Sign(r.PlanetKey)
+		r.Apply(&fsm.PublishPlanet{World: newer.AppendBinary(nil)})
 		r.until("at the member that the new planet lists", 15*time.Minute, func() bool { return s.at() == 3 })
 		obeyed, refused := s.pushes()
 		if len(refused) > 0 {
 			r.Errorf("refused %+v", refused)
 		}
-		r.put(&fsm.MemberSet{ID: 2, SetDrain: true, Drain: fsm.DrainOperator})
+		r.Apply(&fsm.MemberSet{ID: 2, SetDrain: true, Drain: fsm.DrainOperator})
 		before := len(obeyed)
 		r.target.Store(2)
 		time.Sleep(5 * time.Minute)
@@ -333,7 +333,7 @@ func TestDrainedMemberIsEmpty(t *testing.T) {
 			s, _ := r.joinAttached(family, true, false)
 			clients = append(clients, s)
 		}
-		r.put(&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
+		r.Apply(&fsm.MemberSet{ID: 1, SetDrain: true, Drain: fsm.DrainOperator})
 		defer func() {
 			for _, s := range clients {
 				if rec := s.record(); rec.V4Member == 1 {
@@ -363,14 +363,14 @@ func TestDrainCountsReturnedClients(t *testing.T) {
 	withRoots(t, 2, func(r *roots) {
 		s, from := r.joinAttached("1.14", true, false)
 		defer s.explain()
-		for _, to := range []table.MemberID{r.other(from).id, from} {
+		for _, to := range []table.MemberID{r.other(from).ID, from} {
 			r.target.Store(uint32(to))
 			r.until("attached", 10*time.Minute, func() bool {
 				rec := s.record()
 				return rec.V4Member == to && s.at() == to
 			})
 		}
-		r.until("counted", time.Minute, func() bool { return r.nodes[from-1].root.Staying() == 1 })
+		r.until("counted", time.Minute, func() bool { return r.nodes[from-1].Root.Staying() == 1 })
 	})
 }
 

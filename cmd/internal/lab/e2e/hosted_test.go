@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -15,11 +16,8 @@ import (
 // facing returns a device that talks to a controller through the root of d. Call it only once for each d.
 func (d *device) facing(t *testing.T, controller vl1.Identity) *device {
 	t.Helper()
-	c := &device{id: d.id, root: controller, world: d.world, conn: d.conn, heard: make(chan vl1.Packet, 64)}
-	var err error
-	if c.key, err = d.id.Agree(&controller.Key); err != nil {
-		t.Fatal(err)
-	}
+	c := &device{Device: devicetest.New(t, d.id, controller), id: d.id, conn: d.conn, heard: make(chan vl1.Packet, 64)}
+	c.Version, c.PlanetID, c.PlanetTimestamp = d.Version, d.PlanetID, d.PlanetTimestamp
 	stop := make(chan struct{})
 	ended := make(chan struct{})
 	go func() {
@@ -32,7 +30,7 @@ func (d *device) facing(t *testing.T, controller vl1.Identity) *device {
 				if p.Source() != controller.Address {
 					continue
 				}
-				if p = opened(p, &c.key); p != nil {
+				if p, err := devicetest.Open(p, &c.Key); err == nil {
 					c.heard <- p
 				}
 			}
@@ -115,9 +113,9 @@ func TestHostedController(t *testing.T) {
 	asks := served(d)
 	burst := map[uint64]bool{}
 	for range 5 { // like a client that is in several networks
-		p := vl1.AppendNetworkConfigRequest(asks.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}})
+		p := vl1.AppendNetworkConfigRequest(asks.Packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: []byte{0, 0}})
 		burst[p.ID()] = true
-		asks.send(p, vl1.SuiteSalsa)
+		asks.send(p)
 	}
 	for wait := deadline(t).Done(); len(burst) > 0; {
 		select {

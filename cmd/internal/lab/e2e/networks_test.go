@@ -24,8 +24,8 @@ func (d *device) join(t *testing.T, id vl2.NetworkID) (vl1.ErrorCode, vl2.Dictio
 	metadata := vl2.Dictionary(nil).AppendUint("v", 7).AppendUint("revr", 1).AppendUint("majv", 1).AppendUint("minv", 14)
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
 	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, 0), d.held)
-	p := d.ask(t, vl1.SuiteSalsa, func() vl1.Packet {
-		return vl1.AppendNetworkConfigRequest(d.packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: rest})
+	p := d.ask(t, func() vl1.Packet {
+		return vl1.AppendNetworkConfigRequest(d.Packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(id), Rest: rest})
 	})
 	if p.Verb() == vl1.VerbError {
 		m, err := vl1.DecodeError(p)
@@ -64,7 +64,7 @@ func (d *device) pushed(t *testing.T, verb vl1.Verb) vl1.Packet {
 func (d *device) config(t *testing.T, chunk []byte) vl2.Dictionary {
 	t.Helper()
 	n := int(binary.BigEndian.Uint16(chunk[8:]))
-	if isSigned := len(chunk) > 10+n; isSigned && !d.root.Key.Verify(chunk[:27+n], (*vl1.Signature)(chunk[30+n:])) {
+	if isSigned := len(chunk) > 10+n; isSigned && !d.Root.Key.Verify(chunk[:27+n], (*vl1.Signature)(chunk[30+n:])) {
 		t.Error("the signature of a configuration is wrong")
 	}
 	c := vl2.Dictionary(bytes.Clone(chunk[10 : 10+n]))

@@ -37,7 +37,7 @@ func (b binaries) withoutUDP(t *testing.T) {
 	}
 	d := devices(t, 1, readPlanet(t, m), m.UDP)[0]
 	_ = d.conn.Close()
-	laptop := &device{id: d.id, root: d.root, world: d.world, key: d.key, heard: d.heard, peers: d.peers}
+	laptop := &device{Device: d.Device, id: d.id, heard: d.heard, peers: d.peers}
 	laptop.use(t, overTCP{conn, m.UDP})
 	if seen := laptop.hello(t).SeenAt; seen.String() != conn.LocalAddr().String() {
 		t.Errorf("the root sees %v, not %v", seen, conn.LocalAddr())

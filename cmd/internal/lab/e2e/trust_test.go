@@ -60,7 +60,7 @@ func TestDeviceCannotChangeItsNetwork(t *testing.T) {
 	payload := binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint64(nil, uint64(s.home)), uint16(len(settings)))
 	payload = append(payload, settings...)
 	for verb := range vl1.Verb(32) {
-		d.send(append(d.packet(verb), payload...), vl1.SuiteSalsa)
+		d.send(append(d.Packet(verb), payload...))
 	}
 	if code, config := d.join(t, s.home); code != 0 || config.Uint("mtu") != 2800 || config.Uint("t") != 0 {
 		t.Errorf("the device gets %v and %q", code, config)
