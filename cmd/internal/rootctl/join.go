@@ -158,6 +158,7 @@ func (e *env) readToken(args []string) (*join.Token, error) {
 func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token, kept *pki.Key) (*datadir.Dir, error) {
 	b := build.Current()
 	r := join.Options{Token: token, Name: o.name, Address: o.address, Version: b.Version, Feature: uint16(b.FeatureLevel), DryRun: o.dryRun, Force: o.force, Now: e.now}
+	r.Dial = e.network().DialTCP
 	var err error
 	if kept == nil {
 		if kept, err = pki.NewKey(); err != nil { // only for questions
@@ -189,12 +190,14 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 	r.Note = line.set
 	var outgoing []join.PortTest
 	if !o.force {
+		if outgoing, err = reachMembers(ctx, r, kept, plan); err != nil {
+			return nil, err
+		}
 		stop, err := e.answerProbes(ctx, &r)
 		if err != nil {
 			return nil, err
 		}
 		defer stop()
-		outgoing = reachMembers(ctx, r, kept, plan)
 	}
 	if o.dryRun || !o.yes && e.terminal() {
 		plan := r
