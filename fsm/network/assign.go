@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -13,7 +14,8 @@ import (
 // family, unless it already has one that a route covers.
 //
 // The first candidate is derived from the device's ZeroTier address, as in ZeroTier's controller. So a device gets the same IP from both.
-func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
+// If spares is true, it gets no address that the network refers to.
+func (s *Set) assign(n *Network, d *Device, spares bool) (ips []netip.Addr, exhausted bool) {
 	if d.NoAutoAssign || !d.Authorized {
 		return nil, false
 	}
@@ -21,7 +23,7 @@ func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
 		if !f.on || n.hasAddress(d, f.v4) || len(d.Addresses)+len(ips) >= maxDeviceAddresses {
 			continue
 		}
-		if ip, wanted := s.free(n, d.Address, f.v4); ip.IsValid() {
+		if ip, wanted := s.free(n, d.Address, f.v4, spares); ip.IsValid() {
 			ips = append(ips, ip)
 		} else {
 			exhausted = exhausted || wanted
@@ -30,11 +32,28 @@ func (s *Set) assign(n *Network, d *Device) (ips []netip.Addr, exhausted bool) {
 	return ips, exhausted
 }
 
+// NextAddress returns the address of a family that the pools have for a device, other than those that the network refers to. It is invalid
+// if there is none.
+func (s *Set) NextAddress(n *Network, a vl1.Address, v4 bool) netip.Addr {
+	ip, _ := s.get().free(n, a, v4, true)
+	return ip
+}
+
 // free returns an unused address of a family. wanted reports whether a route covers any pool of that family.
-func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bool) {
-	full := s.fullPool(n, v4)
+func (s *Set) free(n *Network, a vl1.Address, v4, spares bool) (ip netip.Addr, wanted bool) {
+	full := s.fullPool(n, v4, spares)
 	if full.Load() {
 		return netip.Addr{}, true
+	}
+	gap := func(first, last netip.Addr) netip.Addr {
+		ip := s.gap(n, first, last)
+		for spares && ip.IsValid() && n.RefersTo(ip) {
+			if ip == last {
+				return netip.Addr{}
+			}
+			ip = s.gap(n, ip.Next(), last)
+		}
+		return ip
 	}
 	for _, p := range n.Pools {
 		if p.First.Is4() != v4 {
@@ -48,14 +67,14 @@ func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bo
 		first := candidate(p, a)
 		for _, part := range parts { // from the candidate to the end of the pool
 			if !part.last.Less(first) {
-				if ip := s.gap(n, maxAddr(part.first, first), part.last); ip.IsValid() {
+				if ip := gap(maxAddr(part.first, first), part.last); ip.IsValid() {
 					return ip, true
 				}
 			}
 		}
 		for _, part := range parts { // then from its beginning
 			if part.first.Less(first) {
-				if ip := s.gap(n, part.first, minAddr(part.last, first)); ip.IsValid() {
+				if ip := gap(part.first, minAddr(part.last, first)); ip.IsValid() {
 					return ip, true
 				}
 			}
@@ -67,18 +86,23 @@ func (s *Set) free(n *Network, a vl1.Address, v4 bool) (ip netip.Addr, wanted bo
 
 // fullPools caches for which families the pools of a network are exhausted, because finding that out means reading all addresses. The cache
 // is replaced when an address is released or the network changes.
-type fullPools struct{ v4, v6 atomic.Bool }
+type fullPools [4]atomic.Bool
 
-// fullPool returns the flag that is set while the pools of a family have no free address.
-func (s *Set) fullPool(n *Network, v4 bool) *atomic.Bool {
+// fullPool returns the flag that is set while the pools of a family have no free address. Each value of spares has flags of its own,
+// because readers set them, and must not change what the log assigns.
+func (s *Set) fullPool(n *Network, v4, spares bool) *atomic.Bool {
 	e, ok := s.Network(n.ID)
-	switch {
-	case !ok || e.Network != n || e.full == nil:
+	if !ok || e.Network != n || e.full == nil {
 		return &atomic.Bool{}
-	case v4:
-		return &e.full.v4
 	}
-	return &e.full.v6
+	i := 0
+	if v4 {
+		i++
+	}
+	if spares {
+		i += 2
+	}
+	return &e.full[i]
 }
 
 func maxAddr(a, b netip.Addr) netip.Addr {
@@ -208,7 +232,7 @@ func (s *Set) Unassigned(n *Entry) (devices int, why string) {
 		if !f.on || !slices.ContainsFunc(n.Pools, func(p Pool) bool { return p.First.Is4() == f.v4 }) {
 			continue
 		}
-		free, routed := s.free(n.Network, 0, f.v4)
+		free, routed := s.free(n.Network, 0, f.v4, true)
 		if free.IsValid() { // devices without an address get one with their next request
 			continue
 		}
@@ -234,5 +258,13 @@ func (n *Network) hasAddress(d *Device, v4 bool) bool {
 	return slices.ContainsFunc(d.Addresses, func(a netip.Addr) bool {
 		_, routed := n.Subnet(a)
 		return a.Is4() == v4 && routed
+	})
+}
+
+// RefersTo reports whether a route, a DNS setting or a DNS record has an address. Whoever holds it gets their traffic.
+func (n *Network) RefersTo(ip netip.Addr) bool {
+	return n.mentions(ip) || slices.ContainsFunc(n.Records, func(record string) bool {
+		value, err := netip.ParseAddr(record[strings.LastIndexAny(record, " \t")+1:])
+		return err == nil && value == ip
 	})
 }

@@ -43,7 +43,7 @@ func TestFullPoolIsKnown(t *testing.T) {
 			t.Fatalf("device %d has no address", a+1)
 		}
 	}
-	full := func() bool { e, _ := w.Set().Network(id); return e.full.v4.Load() }
+	full := func() bool { e, _ := w.Set().Network(id); return w.Set().fullPool(e.Network, true, false).Load() }
 	late := authorize(size + 1)
 	if len(late.Addresses) != 0 || !full() {
 		t.Fatalf("an address too many: %v, full %v", late.Addresses, full())

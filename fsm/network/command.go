@@ -274,7 +274,13 @@ func (w *Writer) device(c *DeviceChange) error {
 		d.Authorized = true // the network admits by itself only devices that no operator has changed
 	}
 	d.Edited, d.Seen = true, 0
+	if w.level >= EndedLevel && c.Set&DeviceGrants == 0 {
+		d.noteRevoked(&before)
+	}
 	w.settleGrants(&before, d, c.Set)
+	if w.level >= EndedLevel {
+		d.noteLastTags(&before)
+	}
 	if c.Set&DeviceRefuse != 0 && !was && d.Prepared() {
 		d.DeauthorizedAt = w.now
 	}
@@ -315,7 +321,7 @@ func (w *Writer) assign(n *Network, d *Device) {
 	if d.Authorized && !d.NoAutoAssign {
 		w.unsharePools(n.ID)
 	}
-	ips, exhausted := w.s.assign(n, d)
+	ips, exhausted := w.s.assign(n, d, w.level >= EndedLevel)
 	if exhausted {
 		w.s.counters.Exhausted++
 		w.touch()
@@ -414,7 +420,7 @@ func (s *Set) News(n *Entry, d *Device, id *vl1.Identity, now int64) bool {
 	case d.Pending():
 		return now-d.Seen > SeenEvery
 	}
-	ips, _ := s.assign(n.Network, d)
+	ips, _ := s.assign(n.Network, d, true)
 	return len(ips) > 0
 }
 

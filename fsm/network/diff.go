@@ -92,9 +92,10 @@ func (d display[T]) comparedByText() display[T] {
 }
 
 func diff[T any](table []field[T], networkBefore, networkAfter *Network, before, after *T) (all []Difference) {
+	w := &wire{b: make([]byte, 0, 256)}
 	for i := range table {
 		f := &table[i]
-		if f.text == nil || !f.byText && bytes.Equal(f.encode(before), f.encode(after)) {
+		if f.text == nil || (!f.byText && f.isSame(w, before, after)) {
 			continue
 		}
 		d := Difference{Field: f.name, Before: f.text(before, networkBefore), After: f.text(after, networkAfter)}
@@ -123,8 +124,12 @@ func markIfEqual(before, after string) string {
 	return after + ", changed"
 }
 
-func (f *field[T]) encode(v *T) []byte {
-	w := wire{put: true}
-	f.code(&w, v)
-	return w.b
+// isSame reports whether a field has the same encoding in two records. It uses w as its buffer.
+func (f *field[T]) isSame(w *wire, a, b *T) bool {
+	*w = wire{b: w.b[:0], put: true}
+	f.code(w, a)
+	size := len(w.b)
+	*w = wire{b: w.b, put: true}
+	f.code(w, b)
+	return bytes.Equal(w.b[:size], w.b[size:])
 }

@@ -20,6 +20,9 @@ import (
 // fill gives every field of v, at every depth, a value that is not the default. Lists get one element.
 func fill(v reflect.Value) {
 	switch v.Kind() {
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem())
 	case reflect.Struct:
 		if isLeaf(v) {
 			mutate(v)
@@ -81,6 +84,7 @@ func nextAddr(a netip.Addr) netip.Addr {
 
 // leaves returns the leaves of a filled value by their paths, such as "Grants.Until".
 func leaves(v reflect.Value, path string) map[string]reflect.Value {
+	v = reflect.Indirect(v)
 	if isLeaf(v) {
 		return map[string]reflect.Value{path: v}
 	}
@@ -126,6 +130,7 @@ func TestEveryFieldOfADeviceIsCompared(t *testing.T) {
 	checkEveryField(t, func(*Device) {}, appendDevice, diff,
 		"Network", "Address", // they identify the device
 		"Created", "Revision", "Changed", "Seen", "VoidUntil", // bookkeeping
+		"Ended.Tags.ID", "Ended.Tags.Value", "Ended.Capabilities", "Ended.Bridge", "Ended.LastTags.ID", "Ended.LastTags.Value", // the same
 		"Edited", "AuthorizedAt", "DeauthorizedAt", "Lapsed") // see TestStatesOfADevice
 }
 

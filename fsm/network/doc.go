@@ -7,6 +7,7 @@
 //	controller.go   additional identities that the cluster serves
 //	set.go          the whole state at one log index: immutable, read without a lock
 //	writer.go       how log entries change it
+//	ended.go        which rights a device has lost
 //	assign.go       which address a device gets
 //	command.go      the payloads of log entries
 //	fields.go       the fields of records, in log entries and snapshots, with their feature levels

@@ -299,6 +299,7 @@ var deviceFields = []field[Device]{
 		DeviceWatch, InventoryLevel, func(w *wire, d *Device) { number(w, &d.WatchSeconds) },
 		shownAs("watch", func(d *Device) string { return watchTimeText(d.WatchSeconds) }),
 	},
+	{0, EndedLevel, (*wire).ended, hiddenDeviceField},
 }
 
 var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device { return &c.To }, []field[DeviceChange]{

@@ -126,7 +126,7 @@ func (n *Network) isOnLink(ip netip.Addr) bool {
 func (s *Set) freeForHop(n *Network, target netip.Prefix) netip.Addr {
 	const attempts = 8
 	for i := range vl1.Address(attempts) {
-		ip, _ := s.free(n, vl1.Address(nexthop.Hash(n.ID, target))+i, true)
+		ip, _ := s.free(n, vl1.Address(nexthop.Hash(n.ID, target))+i, true, false)
 		if ip.IsValid() && n.isOnLink(ip) && !n.mentions(ip) && !n.UsualForRouter(ip) {
 			return ip
 		}

@@ -304,6 +304,7 @@ type Device struct {
 	// Grants are the reasons for its rights, the oldest first: Authorized, Until, Ephemeral, Tags, Capabilities and Bridge are their sum.
 	// The first is [SetByHand]. A device has none until an invitation or a sign-in lets it in: see [Device.Reasons].
 	Grants []Grant
+	Ended  *Ended // nil: nothing is remembered
 
 	Note         string // for operators
 	WatchSeconds uint32 // it is reported when it has been offline for so long; 0: see [Network.WatchOf]

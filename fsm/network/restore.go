@@ -124,6 +124,10 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 	if w.level >= GrantsLevel {
 		next.restoreGrants(d, old)
 	}
+	if old != nil && w.level >= EndedLevel {
+		next.Ended = old.Ended
+		next.noteLastTags(old)
+	}
 	if old != nil && !next.HasKey {
 		next.Key, next.HasKey = old.Key, old.HasKey
 	}
@@ -132,6 +136,8 @@ func (w *Writer) restored(n *Network, d, old *Device, readmit bool) *Device {
 		next.AuthorizedAt, next.DeauthorizedAt = old.AuthorizedAt, old.DeauthorizedAt
 	case next.Authorized:
 		next.AuthorizedAt = w.now
+	case old == nil && d.Authorized && w.level >= EndedLevel: // it was forgotten, and nobody has blocked it
+		next.AuthorizedAt, next.DeauthorizedAt = 0, 0
 	default:
 		next.DeauthorizedAt = w.now
 	}
@@ -150,7 +156,10 @@ func (w *Writer) addedLater(n *Network, old *Device, from *Set) *Device {
 	if old.Authorized && (!n.Public || old.Edited) {
 		next.Authorized, next.Edited, next.DeauthorizedAt, next.Until = false, true, w.now, 0
 		if len(next.Grants) > 0 {
-			return next.WithGrants(next.Grants[:1])
+			next = *next.WithGrants(next.Grants[:1])
+		}
+		if w.level >= EndedLevel {
+			next.noteLastTags(old)
 		}
 	}
 	return &next

@@ -11,6 +11,7 @@ func (s *Set) Settled(id vl2.NetworkID) *Set {
 	}
 	w := NewWriter(s)
 	w.begin(s.changed, s.at)
+	w.SetLevel(EndedLevel) // as in [Set.News]
 	for d := range s.Devices(id) {
 		next := *d
 		if w.assign(n.Network, &next); len(next.Addresses) > len(d.Addresses) {

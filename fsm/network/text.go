@@ -310,3 +310,6 @@ func forwardText(f Forward) string {
 	}
 	return text
 }
+
+// TagsText returns texts such as "role=guest", with numbers for what the rules do not name.
+func (n *Network) TagsText(tags []vl2.Tag) string { return n.heldTagsText(tags) }

@@ -282,8 +282,9 @@ func (w *Writer) unsharePools(id vl2.NetworkID) {
 		return
 	}
 	w.ownPools = &fullPools{}
-	w.ownPools.v4.Store(e.full.v4.Load())
-	w.ownPools.v6.Store(e.full.v6.Load())
+	for i := range e.full {
+		w.ownPools[i].Store(e.full[i].Load())
+	}
 	e.full = w.ownPools
 }
 
@@ -330,6 +331,9 @@ func (w *Writer) store(d *Device) {
 
 // sameDevice compares everything but the revision and the index of the change.
 func sameDevice(a, b *Device) bool {
+	if a.Name != b.Name || a.Authorized != b.Authorized { // the most frequent changes need no encoding
+		return false
+	}
 	x := *b
 	x.Revision, x.Changed = a.Revision, a.Changed
 	return string(appendDevice(nil, a)) == string(appendDevice(nil, &x))

@@ -27,7 +27,7 @@ var notInFiles = map[string]string{
 	"Device.AuthorizedAt": "history", "Device.DeauthorizedAt": "history", "Device.Seen": "history", "Device.VoidUntil": "history",
 	"Device.Until": "passing", "Device.Lapsed": "passing", "Device.Ephemeral": "passing", "Device.Owner": "see TestOwnersInEveryPlace",
 	"Device.Account": "only a sign-in sets it", "Device.AuthorizedBy": "history", "Device.Grants": "a file has their sum",
-	"Route.Flags": "no API sets it", "Route.Metric": "no API sets it",
+	"Device.Ended": "history", "Route.Flags": "no API sets it", "Route.Metric": "no API sets it",
 }
 
 // sample is a network with devices, as the admin API takes them.
