@@ -23,6 +23,7 @@ type ACL struct {
 	document    *Document
 	marks       markSet
 	hasOwn      bool      // an entry is about the sender's own devices
+	idle        error     // see [budget]
 	level5      *Compiled // not nil: devices get its rules and tags
 }
 
@@ -103,6 +104,7 @@ func (d *Document) Resolve(n *Network) (*ACL, error) {
 		}
 		a.add(&e)
 	}
+	a.idle = spent.idle
 	return a, nil
 }
 

@@ -22,7 +22,8 @@ type Inventory struct {
 	FormerTags []rules.Tag
 
 	named     map[string]*Device // one of each folded name
-	addresses map[vl1.Address]bool
+	shared    map[string]bool    // the names that several devices have
+	addresses map[vl1.Address]*Device
 	people    map[string]bool
 	gateways  []subject
 	tags      map[vl2.Tag]bool
@@ -30,10 +31,16 @@ type Inventory struct {
 
 // NewInventory reads the devices of a network.
 func NewInventory(n *Network, devices iter.Seq[*Device]) *Inventory {
-	inv := &Inventory{named: map[string]*Device{}, addresses: map[vl1.Address]bool{}, people: map[string]bool{}, tags: map[vl2.Tag]bool{}}
+	inv := &Inventory{
+		named: map[string]*Device{}, addresses: map[vl1.Address]*Device{}, people: map[string]bool{}, tags: map[vl2.Tag]bool{},
+		shared: map[string]bool{},
+	}
 	for d := range devices {
 		who := subjectOf(d)
-		inv.named[who.name], inv.addresses[d.Address], inv.people[personOf(d.Owner)] = d, true, true
+		if who.name != "" && inv.named[who.name] != nil {
+			inv.shared[who.name] = true
+		}
+		inv.named[who.name], inv.addresses[d.Address], inv.people[personOf(d.Owner)] = d, d, true
 		for _, t := range d.Tags {
 			inv.tags[t] = true
 		}
@@ -160,10 +167,13 @@ func (a *ACL) checkExists(m *Mention, inv *Inventory) error {
 			return errorAt(m.Place, "nothing is called %s%s", &token{text: m.Text}, a.suggest(m, inv))
 		}
 	case Addressed:
-		if !inv.addresses[m.address] && !a.isFutureDevice(name) {
+		if inv.addresses[m.address] == nil && !a.isFutureDevice(name) {
 			return errorAt(m.Place, "the network has no device %s"+later, name, "device", name)
 		}
 	case Owned:
+		if strings.Contains(m.Name, "*") && !inv.people[m.Name] {
+			return errorAt(m.Place, noPatterns, &token{text: m.Text})
+		}
 		if !a.words.people[m.Name] && !a.knowsPerson(m.Name, inv) {
 			return errorAt(m.Place, "no device belongs to %s%s", m.Name, suggestPerson(m.Name, m.Text, inv))
 		}
@@ -260,6 +270,8 @@ func (a *ACL) suggest(m *Mention, inv *Inventory) string {
 		return `: ports stand after "on", as in "on tcp/22"`
 	case hasSpace && slices.Contains(known, first):
 		return fmt.Sprintf(": %s is known, but %s after it is not understood; commas separate names", first, &token{text: rest})
+	case !m.quoted && a.otherNotation(m, known) != "":
+		return ": " + a.otherNotation(m, known)
 	case m.quoted && slices.Contains(known, m.Name):
 		return ": a name in quotes means a device, so leave them out"
 	}

@@ -159,3 +159,17 @@ func (a *ACL) Cuts() (all []netipx.IPRange) {
 func (a *ACL) NamesGateways() bool {
 	return slices.ContainsFunc(a.Entries, func(e Entry) bool { return len(e.To.Through) > 0 })
 }
+
+// LeadsToService reports whether a sentence has the service with an address among its targets. It is true for a policy of feature level 5.
+func (a *ACL) LeadsToService(ip netip.Addr) bool {
+	return a.level5 != nil || slices.ContainsFunc(a.Entries, func(e Entry) bool { return e.To.services.Contains(ip) })
+}
+
+// HasHostIn reports whether a sentence has a machine of a range behind a gateway, on either side. It is true for a policy of feature
+// level 5.
+func (a *ACL) HasHostIn(target netip.Prefix) bool {
+	overlaps := func(t territory) bool { return t.hosts.OverlapsPrefix(target) }
+	return a.level5 != nil || slices.ContainsFunc(a.Entries, func(e Entry) bool {
+		return slices.ContainsFunc(e.From.regions, overlaps) || slices.ContainsFunc(e.To.regions, overlaps)
+	})
+}

@@ -40,6 +40,13 @@ type portReader struct {
 	protocol string // that a number alone continues; "": none
 	bare     *token // "tcp" or "udp" without "all"
 	numbered bool   // an item has a number
+	items    []portItem
+}
+
+// portItem is one item of a list, as it was written.
+type portItem struct {
+	*token
+	ports []Ports
 }
 
 // ReadPorts reads what stands after "on" in a sentence, without the names that a policy declares.
@@ -88,6 +95,7 @@ func (r *portReader) read(p phrase) (PortSet, error) {
 		const why = `%s beside a port can mean that port or all ports: write %s/PORT, or "all %[2]s"`
 		return PortSet{}, errorAt(r.bare.Place, why, r.bare, r.bare.word())
 	}
+	r.noteIdlePorts()
 	return PortSetOf(r.list...), nil
 }
 
@@ -161,6 +169,6 @@ func (r *portReader) addNamed(item *token) error {
 }
 
 func (r *portReader) add(item *token, ports ...Ports) error {
-	r.list = append(r.list, ports...)
+	r.list, r.items = append(r.list, ports...), append(r.items, portItem{item, ports})
 	return r.budget.spend(item.Place, len(ports))
 }

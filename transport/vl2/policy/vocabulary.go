@@ -16,7 +16,16 @@ import (
 const maxItems = 20_000
 
 // budget counts items before anything is built from them.
-type budget struct{ spent int }
+type budget struct {
+	spent int
+	idle  error // about the first word that does nothing: see [ACL.CheckEffect]
+}
+
+func (b *budget) noteIdle(err error) {
+	if b.idle == nil {
+		b.idle = err
+	}
+}
 
 func (b *budget) spend(at rules.Place, items int) error {
 	b.spent += items
@@ -80,13 +89,13 @@ func (v *vocabulary) define(def *definition, b *budget) (err error) {
 		w.hosts, err = v.readRange(def.body, b)
 	} else {
 		w.Kind = Listed
-		w.people, err = v.readPeople(def.body)
+		w.people, err = v.readPeople(def.body, b)
 	}
 	v.declared[name] = []Word{w}
 	return err
 }
 
-func (v *vocabulary) readPeople(body phrase) (map[string]bool, error) {
+func (v *vocabulary) readPeople(body phrase, b *budget) (map[string]bool, error) {
 	names, err := body.names()
 	if err != nil {
 		return nil, err
@@ -96,6 +105,9 @@ func (v *vocabulary) readPeople(body phrase) (map[string]bool, error) {
 		person, err := readPerson(&names[i])
 		if err != nil {
 			return nil, err
+		}
+		if strings.Contains(person, "*") {
+			b.noteIdle(errorAt(names[i].Place, noPatterns, &names[i]))
 		}
 		people[person], v.people[person] = true, true
 	}

@@ -39,15 +39,28 @@ func (n *Network) AddRoute(target netip.Prefix, via netip.Addr) {
 	}
 }
 
-// AddComputed adds the subnets of the IPv6 addresses that are computed from those of the devices.
+// AddComputed adds the subnets of the IPv6 addresses that are computed from those of the devices. Call it after the last route was added:
+// a route via such an address leads through the device that has it.
 func (n *Network) AddComputed(id vl2.NetworkID, rfc4193, sixPlane bool) {
 	if rfc4193 {
 		n.Subnets = append(n.Subnets, id.RFC4193(0).Masked())
-		n.computed = append(n.computed, id.RFC4193)
+		n.addComputed(id.RFC4193, 11)
 	}
 	if sixPlane {
 		n.Subnets = append(n.Subnets, id.SixPlane(0).Masked())
-		n.computed = append(n.computed, id.SixPlane)
+		n.addComputed(id.SixPlane, 5)
+	}
+}
+
+// addComputed adds one kind of computed address, which has the address of its device from a byte on.
+func (n *Network) addComputed(compute func(vl1.Address) netip.Prefix, offset int) {
+	n.computed = append(n.computed, compute)
+	for i := range n.Routes {
+		r := &n.Routes[i]
+		via := r.Via.As16()
+		if device := vl1.AddressFrom(via[offset:]); compute(device).Addr() == r.Via {
+			r.Through = []vl1.Address{device}
+		}
 	}
 }
 
