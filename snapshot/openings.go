@@ -21,7 +21,7 @@ func NetworkOpenings(now, then *network.Set) (all []string) {
 		}
 		name := cmp.Or(n.Name, n.ID.String())
 		if len(devices) > 0 {
-			all = append(all, fmt.Sprintf("back in network %s: %s", name, some(devices)))
+			all = append(all, fmt.Sprintf("back in network %s: %s", name, strings.Join(devices, ", ")))
 		}
 		if is, ok := now.Network(n.ID); n.Public && !(ok && is.Public) {
 			all = append(all, fmt.Sprintf("network %s is public again: anybody gets in", name))
@@ -53,16 +53,7 @@ func AccessOpenings(now, then *fsm.Access) (all []string) {
 		}
 	}
 	if len(devices) > 0 {
-		all = append(all, "may use the root again: "+some(devices))
+		all = append(all, "may use the root again: "+strings.Join(devices, ", "))
 	}
 	return all
-}
-
-// some joins the first names of a list, and counts the others.
-func some(names []string) string {
-	const most = 20
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }

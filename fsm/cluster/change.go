@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 // Change makes a change for an operator or a tool. It takes effect once and whole, together with its record and its idempotency key if
-// ctx has an [admin.Attempt]. After a success, the response has the states before and after it.
+// ctx has an [admin.Attempt]. After a success, the response has the states before and after it. A change of networks or devices passes
+// [Log.Guard] first.
 //
 // The error begins with the attempted action, and tells a refusal from an unknown outcome. After a refusal, the view already shows the
 // state that caused it.
@@ -41,13 +43,14 @@ func (l *Log) change(ctx context.Context, what string, p *fsm.Proposal) (fsm.Res
 	if err != nil {
 		return fsm.Response{}, err
 	}
-	var r fsm.Response
-	if !takesRequests {
-		r, err = l.changeWithoutRequests(ctx, what, p.Command, attempt)
-	} else {
-		p.Key = keyOf(ctx)
-		r, err = l.submitWithRecord(ctx, what, p, attempt)
+	submit := func(v *guard.Verdict) (fsm.Response, error) {
+		if !takesRequests {
+			return l.changeWithoutRequests(ctx, what, v.Command, attempt)
+		}
+		return l.submitWithRecord(ctx, what, &fsm.Proposal{Command: v.Command, Roles: p.Roles, Key: keyOf(ctx)}, v, attempt)
 	}
+	confirm := func() error { return l.Confirm(ctx, what) }
+	r, err := l.guard.Pass(ctx, guard.Log{View: l.view, Confirm: confirm, Submit: submit}, p.Command)
 	return r, changeError(what, r, err)
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/transport/admin"
@@ -19,6 +21,20 @@ import (
 // [fsm.MaxAuditDetails] bytes.
 type DescribeFunc func(before, after *fsm.State) *admin.ChangeDetails
 
+// DescribeDeltaFunc is a [DescribeFunc] that also takes what differs in the networks, if the guard has derived that. delta may be nil.
+type DescribeDeltaFunc func(before, after *fsm.State, delta *network.Delta) *admin.ChangeDetails
+
+// describer returns what gives records their details, or nil.
+func (o *Options) describer() *DescribeDeltaFunc {
+	switch withDelta, plain := o.DescribeDelta, o.DescribeChange; {
+	case withDelta != nil:
+		return &withDelta
+	case plain != nil:
+		return new(DescribeDeltaFunc(func(before, after *fsm.State, _ *network.Delta) *admin.ChangeDetails { return plain(before, after) }))
+	}
+	return nil
+}
+
 // expireDetailsAfter is how many bytes of details a member adds before it removes old ones. Without that, a flood of large changes could
 // fill the memory between two rounds of the leader.
 const expireDetailsAfter = 4 << 20
@@ -30,10 +46,12 @@ type draft struct {
 }
 
 // submitWithRecord puts a proposal into the log, together with the record of its attempt. what names the change.
-func (l *Log) submitWithRecord(ctx context.Context, what string, p *fsm.Proposal, attempt *admin.Attempt) (fsm.Response, error) {
+func (l *Log) submitWithRecord(
+	ctx context.Context, what string, p *fsm.Proposal, v *guard.Verdict, attempt *admin.Attempt,
+) (fsm.Response, error) {
 	state := l.view.State()
 	d := l.draftOf(state, what, p.Command, attempt)
-	predicted := l.predictRecord(d, state, p.Command)
+	predicted := l.predictRecord(d, state, v)
 	if attempt.What != "" && (!attempt.Recorded || predicted.Details != "") {
 		p.Audit = &predicted
 	}
@@ -44,7 +62,7 @@ func (l *Log) submitWithRecord(ctx context.Context, what string, p *fsm.Proposal
 	switch {
 	case p.Audit == nil:
 	case err == nil:
-		actual := l.settleRecord(context.WithoutCancel(ctx), d, predicted, r)
+		actual := l.settleRecord(context.WithoutCancel(ctx), d, predicted, v, r)
 		logChange(l.logger, &actual, admin.OutcomeMade)
 	case errors.Is(err, replica.ErrOutcomeUnknown):
 		logChange(l.logger, p.Audit, admin.OutcomeUnknown)
@@ -70,16 +88,19 @@ func (l *Log) draftOf(state *fsm.State, what string, c fsm.Command, attempt *adm
 }
 
 // predictRecord returns the record of a command as if no other change came first. Only a batch can be tried on a copy of the state.
-func (l *Log) predictRecord(d *draft, state *fsm.State, c fsm.Command) fsm.AuditRecord {
-	batch, isBatch := c.(*fsm.Batch)
+func (l *Log) predictRecord(d *draft, state *fsm.State, v *guard.Verdict) fsm.AuditRecord {
+	batch, isBatch := v.Command.(*fsm.Batch)
 	if !isBatch || d.ID == "" {
 		return d.AuditRecord
+	}
+	if v.After != nil { // the guard has tried it
+		return d.with((*l.describe)(v.Before, v.After, v.Delta))
 	}
 	after, err := state.TryAs(d.By, batch, l.view.Clock().Now())
 	if err != nil { // the view may be old, so the log decides
 		return d.AuditRecord
 	}
-	return d.with((*l.describe)(state, after))
+	return d.with((*l.describe)(state, after, nil))
 }
 
 // with returns the record of a draft with details, which may be nil.
@@ -97,13 +118,16 @@ func (d *draft) with(details *admin.ChangeDetails) fsm.AuditRecord {
 }
 
 // settleRecord returns the record of what the log has really done, and corrects the predicted one if that differs.
-func (l *Log) settleRecord(ctx context.Context, d *draft, predicted fsm.AuditRecord, r fsm.Response) fsm.AuditRecord {
+func (l *Log) settleRecord(ctx context.Context, d *draft, predicted fsm.AuditRecord, v *guard.Verdict, r fsm.Response) fsm.AuditRecord {
 	if d.ID == "" || r.Before == r.After { // the result came in a snapshot, without the states
 		return predicted
 	}
+	actual := predicted
+	if !v.CameTrue(r) {
+		actual = d.with((*l.describe)(r.Before, r.After, nil))
+	}
 	ctx, cancel := context.WithTimeout(ctx, auditWithin)
 	defer cancel()
-	actual := d.with((*l.describe)(r.Before, r.After))
 	if actual != predicted {
 		correction := &fsm.Proposal{Command: &fsm.Audit{Records: []fsm.AuditRecord{actual}}}
 		if _, err := l.replica.Submit(ctx, correction); err != nil {

@@ -21,8 +21,8 @@ func recordingMember(t *testing.T, level int) *Auditor {
 	propose(t, s, bootstrap)
 	propose(t, s, &fsm.Set{Key: "feature_level", Value: strconv.Itoa(level)})
 	propose(t, s, &fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: recordedNetwork}}})
-	s.log.describe = new(DescribeFunc)
-	*s.log.describe = func(before, after *fsm.State) *admin.ChangeDetails {
+	s.log.describe = new(DescribeDeltaFunc)
+	*s.log.describe = func(before, after *fsm.State, _ *network.Delta) *admin.ChangeDetails {
 		old, _ := before.Networks.Network(recordedNetwork)
 		next, _ := after.Networks.Network(recordedNetwork)
 		fields := []admin.FieldChange{{Field: "name", Before: old.Name, After: next.Name}}
@@ -62,7 +62,7 @@ func TestRecordHasWhatTheLogHasDone(t *testing.T) {
 	}
 
 	describe := *a.log.describe
-	*a.log.describe = func(before, after *fsm.State) *admin.ChangeDetails { // another change comes after the prediction
+	*a.log.describe = func(before, after *fsm.State, _ *network.Delta) *admin.ChangeDetails { // another change comes after the prediction
 		*a.log.describe = describe
 		propose(t, a.self, renaming("b"))
 		return describe(before, after)

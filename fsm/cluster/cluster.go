@@ -71,6 +71,8 @@ type Options struct {
 	BackedUp uint64
 	// DescribeChange, if set, gives the records of changes their details.
 	DescribeChange DescribeFunc
+	// DescribeDelta, if set, takes the place of DescribeChange.
+	DescribeDelta DescribeDeltaFunc
 }
 
 // Predecessor is what a process inherits from the one that it replaces. The link waits for the keys of that process: see
@@ -159,9 +161,7 @@ func Open(ctx context.Context, o Options) (_ *Cluster, err error) {
 	}
 	c.self = self{id: table.MemberID(o.Dir.Meta.Member), name: o.Dir.Meta.Name, view: c.FSM.View(), logger: o.Logger}
 	c.Log = &Log{view: c.self.view, logger: o.Logger, rounds: new(syncRounds), merging: make(chan struct{}, 1)}
-	if o.DescribeChange != nil {
-		c.Log.describe = &o.DescribeChange
-	}
+	c.Log.describe = o.describer()
 	c.self.log = c.Log
 	c.timekeeper = &timekeeper{self: &c.self, reading: make(chan struct{}, 1)}
 	var transport raft.Transport

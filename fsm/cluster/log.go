@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/replica"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/pki"
@@ -28,10 +29,12 @@ type Log struct {
 
 	timekeeper *timekeeper
 
-	name     string        // of this member, for the records of changes
-	describe *DescribeFunc // may be nil; a function would make the struct incomparable, which breaks the Go API
+	name     string             // of this member, for the records of changes
+	describe *DescribeDeltaFunc // may be nil; a function would make the struct incomparable, which breaks the Go API
 	// newDetails counts the bytes of details that this member has added to the audit log since it last removed some.
 	newDetails atomic.Int64
+
+	guard guard.Guard
 
 	merging chan struct{} // a lock: see [Log.changeWithoutRequests]
 }
@@ -59,13 +62,22 @@ func (l *Log) handleCalls() {
 	})
 }
 
-// Propose is [replica.Replica.Propose].
+// Guard returns the guard that every change of networks and devices passes.
+func (l *Log) Guard() *guard.Guard { return &l.guard }
+
+// Propose is [replica.Replica.Propose]. A command that concerns the guard takes the way of [Log.Change].
 func (l *Log) Propose(ctx context.Context, c fsm.Command) (fsm.Response, error) {
+	if l.guard.Concerns(c) {
+		return l.Change(ctx, "change networks", c)
+	}
 	return l.replica.Propose(ctx, c)
 }
 
-// ProposeOnce is [replica.Replica.ProposeOnce].
+// ProposeOnce is [replica.Replica.ProposeOnce], with the same exception as [Log.Propose].
 func (l *Log) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response, error) {
+	if l.guard.Concerns(c) {
+		return l.Propose(ctx, c)
+	}
 	return l.replica.ProposeOnce(ctx, c)
 }
 

@@ -47,6 +47,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -237,7 +238,7 @@ func (w *worker) request(ctx context.Context, q *packetpath.NetworkRequest) {
 	seen.in.Store(d != nil && d.Authorized)
 	switch {
 	case d == nil && n.Public && !isFull: // the log adds it shortly, and then its configuration is pushed
-	case d == nil || !d.HasAccess(now) || d.HasKey && d.Key != q.Device.Key:
+	case d == nil, !d.HasAccess(now), d.HasKey && d.Key != q.Device.Key, !reach.At(n.Network, d, now).Authorized:
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.rerouter.forRefusal(seen, &q.Request)
 		w.deny(state, q)
@@ -245,7 +246,7 @@ func (w *worker) request(ctx context.Context, q *packetpath.NetworkRequest) {
 	case w.askForCertificate(state, q, seen):
 	default:
 		w.remind(q, seen)
-		to := &recipient{id: q.Device, record: d.At(now), state: state, plain: !q.RulesEngine}
+		to := &recipient{id: q.Device, record: reach.At(n.Network, d, now), state: state, plain: !q.RulesEngine}
 		w.answer(ctx, q, n, to, seen, signer)
 		atomic.AddUint64(&w.counters.Answered, 1)
 	}

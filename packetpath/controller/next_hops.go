@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -37,7 +38,7 @@ func (c *Controller) Bindings(id vl2.NetworkID, device vl1.Address) []gateway.Bi
 	if !exists || !known || !d.HasAccess(c.date()) {
 		return nil
 	}
-	return c.chooser(state).Bindings(n, d.At(c.date()))
+	return c.chooser(state).Bindings(n, reach.At(n.Network, d, c.date()))
 }
 
 // ProbeAnswered takes the answer to a probe: see [gateway.Monitor.Answered].

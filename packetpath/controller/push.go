@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -81,7 +82,8 @@ const unknownRoutesPause = 500 * time.Millisecond
 func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.State, d *network.Device, signer *vl1.SecretIdentity) {
 	n, _ := state.Networks.Network(a.network)
 	now, seen := w.date(), w.devices.get(a.deviceKey)
-	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: d.At(now), state: state, plain: seen.plain.Load()}
+	record := reach.At(n.Network, d, now)
+	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: record, state: state, plain: seen.plain.Load()}
 	plan := w.planRoutes(state, n, to.record, seen)
 	w.announceHops(ctx, a.deviceKey, &plan) // for most switches, the device needs nothing else
 	held := w.heldRoutes(seen, state, n, to.record, &plan)

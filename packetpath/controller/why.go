@@ -11,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -149,7 +150,7 @@ func (in *inquiry) Holder(ip netip.Addr) *why.Party {
 func (in *inquiry) party(a vl1.Address) *why.Party {
 	p := &why.Party{Device: admin.Device{Address: a}, Unlisted: true}
 	if d, ok := in.state.Networks.Device(in.entry.ID, a); ok {
-		p = &why.Party{Device: in.admin.DescribeDevice(in.entry, d.At(in.date()), nil)}
+		p = &why.Party{Device: in.admin.DescribeDevice(in.entry, reach.At(in.entry.Network, d, in.date()), nil)}
 		p.Lapsed = d.Lapsed || d.Authorized && !d.HasAccess(in.date())
 	} else if admin.RightsOf(in.ctx).Limited() {
 		return p // the rest would tell about a device of another network

@@ -7,6 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -15,7 +16,7 @@ import (
 
 // routes returns the routes that a device gets, and then those that are left out for it.
 func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
-	d := in.state.Networks.DeviceOrEmpty(in.entry.ID, device).At(in.date())
+	d := reach.At(in.entry.Network, in.state.Networks.DeviceOrEmpty(in.entry.ID, device), in.date())
 	given, _ := in.routesOf(in.state, in.entry, d)
 	choices := in.chooser(in.state).Choose(in.entry, d)
 	for _, r := range given {
@@ -58,7 +59,7 @@ func (c *Controller) isInLAN(state *fsm.State, n *network.Entry, d *network.Devi
 // pushInterrupts reports whether a push could take the routes of a device away for a moment, because this member does not know which it
 // holds. A check must not do that: the user of an exit node would send to the internet directly.
 func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *network.Device) bool {
-	record := d.At(c.date())
+	record := reach.At(n.Network, d, c.date())
 	seen := c.devices.get(deviceKey{n.ID, d.Address})
 	plan := c.planRoutes(state, n, record, seen)
 	held := c.heldRoutes(seen, state, n, record, &plan)

@@ -237,7 +237,7 @@ func ChangesRoutes(nets *network.Set, was, d *network.Device) bool {
 }
 
 func isAudience(n *network.Network, d *network.Device, words []string) bool {
-	return len(words) == 0 || slices.ContainsFunc(words, func(word string) bool { return reach.Means(n, word, d) })
+	return len(words) == 0 || reach.MeansAny(n, words, d)
 }
 
 // HasGateway reports whether a route leads through a gateway.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
@@ -24,7 +25,7 @@ func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption
 	if err != nil {
 		return nil, err
 	}
-	_, err = svc.decide(ctx, "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
+	_, err = svc.decide(guard.By(ctx, guard.Adoption), "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
 		if existing = []vl2.NetworkID{}; takeover != nil {
 			commands = append(commands, takeover)
 		}

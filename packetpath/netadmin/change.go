@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
@@ -24,6 +26,15 @@ const (
 	fromOperator origin = false
 	fromFrontEnd origin = true
 )
+
+// request returns a context for a change that comes from the API. plan is what its author has confirmed, or "".
+func (from origin) request(ctx context.Context, plan string) (context.Context, *guard.Request) {
+	q := &guard.Request{Way: guard.Command, Plan: plan}
+	if from == fromFrontEnd {
+		q.Way = guard.FrontEnd
+	}
+	return guard.With(ctx, q), q
+}
 
 // plan turns a request into commands, for a state that may be old. No commands: there is nothing to do.
 type plan func(*fsm.State) ([]fsm.Command, error)
@@ -75,12 +86,15 @@ func orNotFound(id vl2.NetworkID, r fsm.Response, err error) error {
 type outcome struct {
 	id            vl2.NetworkID
 	before, after *fsm.State
+	request       *guard.Request
 	// review adds to the effects what only the request shows, and drops those that it asks for. It may be nil.
 	review func([]admin.Effect) []admin.Effect
 }
 
-func (o *outcome) effects() []admin.Effect {
-	effects := effectsBetween(o.before, o.after, o.id)
+// effects returns what the author must be told.
+func (o *outcome) effects() []admin.Effect { return o.reviewed(o.request.Effects()) }
+
+func (o *outcome) reviewed(effects []admin.Effect) []admin.Effect {
 	if o.review != nil {
 		return o.review(effects)
 	}
@@ -116,6 +130,7 @@ func (svc *Service) createNetwork(ctx context.Context, change *admin.Change, fro
 
 func (svc *Service) create(ctx context.Context, decide decider, change *admin.Change, from origin) (*outcome, error) {
 	id := change.ID
+	ctx, request := from.request(ctx, "") // the effects may have an ID that is chosen anew
 	r, err := decide(ctx, "create network", func(state *fsm.State) ([]fsm.Command, error) {
 		if change.ID == 0 {
 			id = svc.freeID(state)
@@ -130,9 +145,6 @@ func (svc *Service) create(ctx context.Context, decide decider, change *admin.Ch
 		if from == fromOperator {
 			create.Set |= network.NetworkUniqueName
 		}
-		if err := svc.checkAccess(state, &network.Network{ID: id}, &create.Change); err != nil {
-			return nil, err
-		}
 		commands := []fsm.Command{create}
 		expected, err := state.Try(&fsm.Batch{Commands: commands}, time.Now())
 		if err == nil {
@@ -141,7 +153,7 @@ func (svc *Service) create(ctx context.Context, decide decider, change *admin.Ch
 		}
 		return commands, err
 	}, func(r fsm.Response) bool { return change.ID == 0 && errors.Is(r.Err, network.ErrExists) })
-	return &outcome{id: id, before: r.Before, after: r.After}, err
+	return &outcome{id: id, before: r.Before, after: r.After, request: request}, err
 }
 
 func (svc *Service) freeID(state *fsm.State) vl2.NetworkID {
@@ -194,6 +206,7 @@ func (svc *Service) changeNetwork(ctx context.Context, change *admin.Change, fro
 }
 
 func (svc *Service) change(ctx context.Context, decide decider, change *admin.Change, from origin) (*outcome, error) {
+	ctx, request := from.request(ctx, change.Plan)
 	var planned *network.Change
 	var plannedFor *network.Network
 	resolved := change // it names gateways by address
@@ -201,6 +214,9 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 	outdated := func(r fsm.Response) bool {
 		if errors.Is(r.Err, network.ErrChanged) {
 			return true // the next plan refuses a revision that the caller gave
+		}
+		if request.Refusal != nil {
+			return false
 		}
 		again, err := svc.update(plannedFor, resolved, from) // a device may have taken the address that was chosen for a service
 		return err == nil && !slices.EqualFunc(again.To.Services, planned.To.Services, sameAddresses)
@@ -223,9 +239,6 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 		if err != nil {
 			return nil, err
 		}
-		if err := svc.checkAccess(state, n.Network, q); err != nil {
-			return nil, err
-		}
 		planned, plannedFor = q, n.Network
 		return []fsm.Command{&fsm.Network{Change: *q}}, nil
 	}, outdated)
@@ -238,7 +251,7 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 		}
 		return append(effects, svc.newOldClients(ctx, r.Before.Networks, r.After.Networks, change.ID)...)
 	}
-	return &outcome{id: change.ID, before: r.Before, after: r.After, review: review}, nil
+	return &outcome{id: change.ID, before: r.Before, after: r.After, request: request, review: review}, nil
 }
 
 func sameAddresses(a, b network.Service) bool { return slices.Equal(a.Addresses, b.Addresses) }
@@ -272,7 +285,7 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 	}
 	if from == fromOperator && dropsRoutes && q.Set&network.NetworkPools == 0 {
 		basis |= network.NetworkPools
-		poolsFollow(q, n.Pools)
+		poolsFollow(q, n)
 	}
 	if from == fromOperator && q.Set&network.NetworkName != 0 {
 		q.Set |= network.NetworkUniqueName
@@ -314,9 +327,10 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 }
 
 // poolsFollow replaces the pools of a family with its first subnet if the new routes cover none of them. Otherwise devices would get no
-// addresses.
-func poolsFollow(q *network.Change, pools []network.Pool) {
-	next, usable := slices.Clone(pools), false
+// addresses. A pool that was a whole subnet grows with it.
+func poolsFollow(q *network.Change, n *network.Network) {
+	pools := n.Pools
+	next, usable := each(pools, func(p network.Pool) network.Pool { return grownPool(p, n.Routes, q.To.Routes) }), false
 	for _, f := range families {
 		own, subnets := f.pools(pools), f.subnets(q.To.Routes)
 		if len(own) == 0 || len(subnets) == 0 {
@@ -336,6 +350,22 @@ func poolsFollow(q *network.Change, pools []network.Pool) {
 	}
 }
 
+// grownPool returns the whole of a new subnet if that takes the place of a narrower one whose whole was the pool.
+func grownPool(p network.Pool, oldRoutes, routes []vl2.Route) network.Pool {
+	f := familyOf(p.First)
+	old, subnets := f.subnets(oldRoutes), f.subnets(routes)
+	i := slices.IndexFunc(old, func(s netip.Prefix) bool { return network.Pool(admin.WholePool(s)) == p })
+	if i < 0 || slices.Contains(subnets, old[i]) {
+		return p
+	}
+	for _, s := range absent(old, subnets, equal) {
+		if s.Bits() < old[i].Bits() && s.Overlaps(old[i]) {
+			return network.Pool(admin.WholePool(s))
+		}
+	}
+	return p
+}
+
 func (svc *Service) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin.Network, error) {
 	o, err := svc.delete(ctx, svc.decide, id)
 	if err != nil {
@@ -345,6 +375,7 @@ func (svc *Service) DeleteNetwork(ctx context.Context, id vl2.NetworkID) (*admin
 }
 
 func (svc *Service) delete(ctx context.Context, decide decider, id vl2.NetworkID) (*outcome, error) {
+	ctx, request := fromOperator.request(ctx, "")
 	r, err := decide(ctx, "delete network", func(state *fsm.State) ([]fsm.Command, error) {
 		was, err := svc.networkIn(state, id)
 		if err != nil {
@@ -360,5 +391,5 @@ func (svc *Service) delete(ctx context.Context, decide decider, id vl2.NetworkID
 	if err != nil {
 		return nil, orNotFound(id, r, err)
 	}
-	return &outcome{id: id, before: r.Before, after: r.After}, nil
+	return &outcome{id: id, before: r.Before, after: r.After, request: request}, nil
 }

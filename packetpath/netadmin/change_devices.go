@@ -51,6 +51,7 @@ func (svc *Service) describeChanged(o *outcome, q *admin.DeviceChanges, seen Obs
 
 func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin.DeviceChanges, from origin) (*outcome, error) {
 	const what = "change devices"
+	ctx, request := from.request(ctx, q.Plan)
 	var read map[vl1.Address]uint64 // the revisions of the devices whose lists the plan has read
 	devices, owners := splitOwners(q.Devices)
 	var planned *fsm.State
@@ -104,7 +105,7 @@ func (svc *Service) applyToDevices(ctx context.Context, decide decider, q *admin
 	review := func(effects []admin.Effect) []admin.Effect {
 		return append(effects, reviewDeviceLists(r.Before.Networks, r.After.Networks, q)...)
 	}
-	return &outcome{id: q.Network, before: r.Before, after: r.After, review: review}, nil
+	return &outcome{id: q.Network, before: r.Before, after: r.After, request: request, review: review}, nil
 }
 
 // addRevocation makes a change that shuts a device out revoke it even if the log has it as out: a member that was cut off may have

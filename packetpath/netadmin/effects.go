@@ -26,15 +26,12 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 	if !exists {
 		return deletionEffects(old)
 	}
-	var oldFlaws []flaw
-	if existed {
-		oldFlaws = flawsOf(before, old)
-	} else {
+	if !existed {
 		old = &network.Entry{Network: &network.Network{ID: id}}
 	}
 	changed := changedDevices(before, after, id)
 	compared, settled := slices.Values(changed), after
-	if old.BasisOf(addressing) != n.BasisOf(addressing) {
+	if old.Network != n.Network && old.BasisOf(addressing) != n.BasisOf(addressing) {
 		settled = after.Settled(id)
 		compared = settled.Devices(id)
 	}
@@ -47,7 +44,12 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 		list.addLostAddresses(old.Network, n.Network, was, d)
 		list.addBadAddresses(old.Network, n.Network, was, d)
 	}
-	for _, f := range flawsOf(settled, n) {
+	flaws := flawsOf(settled, n)
+	var oldFlaws []flaw
+	if existed && len(flaws) > 0 {
+		oldFlaws = flawsOf(before, old)
+	}
+	for _, f := range flaws {
 		if !slices.ContainsFunc(oldFlaws, func(o flaw) bool { return o.kind == f.kind && o.subject == f.subject }) {
 			list.add(f.effect())
 		}
@@ -61,8 +63,8 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 		list.addRules(before, after, old.Network, n.Network)
 	}
 	list.addUnknownAudience(after, old.Network, n.Network)
-	list.addPolicy(before, after, old, n, changed)
 	list.addServices(before, after, old, n)
+	list.addPolicy(before, after, old, n, changed)
 	list.addTests(before, after, id)
 	list.addNames(before, after, id, changed)
 	return list.finish()

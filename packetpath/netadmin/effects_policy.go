@@ -3,18 +3,19 @@ package netadmin
 import (
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
-// addPolicy names who gains and who loses whom, and the words of a policy that do not fit the devices. It reads all devices only if
-// the change concerns the policy.
+// addPolicy names the words of a policy that do not fit the devices. It reads all devices only if the change concerns the policy.
 func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry, changed []*network.Device) {
 	if old.Policy == "" && n.Policy == "" {
 		return
@@ -22,7 +23,7 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 	if n.Policy == "" {
 		l.addf("policy-replaced", "", "the rules replace the policy of the network")
 	}
-	differs := old.BasisOf(PolicyMeaning) != n.BasisOf(PolicyMeaning)
+	differs := old.Network != n.Network && old.BasisOf(PolicyMeaning) != n.BasisOf(PolicyMeaning)
 	p, _ := reach.Policy(n.Network) // it is a flaw
 	movesRights, movesNames := false, false
 	for _, d := range changed {
@@ -30,8 +31,8 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 		movesRights = movesRights || reach.ChangesTags(n.Network, was, d)
 		movesNames = movesNames || p != nil && p.Names(d.Name)
 	}
-	if differs || movesRights {
-		l.addReach(before, after, old, n)
+	if p != nil && differs {
+		l.addUnreached(p, n.Network, old.Network)
 	}
 	if movesRights && !differs {
 		l.addUnfit(p, slices.Values(each(changed, reach.Device)))
@@ -46,34 +47,56 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 	}
 }
 
-func (l *effectList) addReach(before, after *network.Set, old, n *network.Entry) {
-	staying := func(yield func(was, is *network.Device) bool) {
-		for d := range after.Devices(n.ID) {
-			if was, known := before.Device(n.ID, d.Address); known && was.Authorized && d.Authorized && !yield(was, d) {
-				return
+// addUnreached names the services and the gateways that no sentence leads to. If old is not nil, it names only those that are new.
+func (l *effectList) addUnreached(p *policy.ACL, n, old *network.Network) {
+	for i := range n.Services {
+		s := &n.Services[i]
+		if old != nil {
+			if _, existed := old.ServiceNamed(s.Name); existed {
+				continue
+			}
+		}
+		isTold := slices.ContainsFunc(l.all, func(e admin.Effect) bool { return e.Kind == "names-filtered" && e.Subject == s.Name })
+		if !isTold && !slices.ContainsFunc(s.Addresses, p.LeadsToService) {
+			l.addf("policy-unreached", s.Name, `the policy lets nobody reach the service %s: add "everybody reaches service=%[1]s"`, s.Name)
+		}
+	}
+	for i := range n.GatewayRoutes {
+		if target := n.GatewayRoutes[i].Target; old == nil || !old.HasGatewayRoute(target) {
+			if note := unreachedRange(p, target); note != "" {
+				l.addf("policy-unreached", target, "%s", note)
 			}
 		}
 	}
-	version := func(e *network.Entry) reach.Version {
-		describe := func(d *network.Device) *admin.Device { return new(describeLoggedDevice(e, d)) }
-		return reach.Version{Stored: e.Network, Network: describeLogged(e.Network), Describe: describe}
-	}
-	found := reach.Compare(version(old), version(n), staying)
-	l.addChanges("reach-gained", "gains", found.Gains)
-	l.addChanges("reach-lost", "losses", found.Losses)
-	if !found.Complete {
-		l.addf("reach-lost", "", "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too")
-	}
 }
 
-func (l *effectList) addChanges(kind, noun string, changes []reach.Change) {
-	const most = 8
-	for _, c := range changes[:min(len(changes), most)] {
-		l.add(admin.Effect{Kind: kind, Text: c.Text, Device: c.Device, Devices: c.Devices})
+// unreachedRange returns a warning if no sentence has a machine of a range, or "".
+func unreachedRange(p *policy.ACL, target netip.Prefix) string {
+	if p.HasHostIn(target) {
+		return ""
 	}
-	if len(changes) > most {
-		l.addf(kind, "", "there are %d more such %s", len(changes)-most, noun)
+	word := target.String()
+	if target.Bits() == 0 {
+		word = "internet"
 	}
+	return fmt.Sprintf(`the policy lets nobody use the route to %s: add a sentence such as "everybody reaches %s"`, target, word)
+}
+
+// PolicyNotes tells an operator who invites a gateway which of its ranges the policy lets nobody reach.
+func PolicyNotes(n *network.Network, targets []netip.Prefix) (notes []string) {
+	const anyDevice = 1
+	next := *n
+	for _, target := range targets {
+		route := network.GatewayRoute{Target: target, Through: []vl1.Address{anyDevice}}
+		next.GatewayRoutes = append(slices.Clip(next.GatewayRoutes), route)
+	}
+	p, err := reach.Policy(&next)
+	for _, target := range targets {
+		if p != nil && err == nil && unreachedRange(p, target) != "" {
+			notes = append(notes, unreachedRange(p, target))
+		}
+	}
+	return notes
 }
 
 // misfits returns the words of a policy that mean no device, or other devices than their author may think.

@@ -14,6 +14,9 @@ import (
 )
 
 func (l *effectList) addRules(before, after *network.Set, old, n *network.Network) {
+	if old == n {
+		return
+	}
 	if bytes.Equal(old.Rules, n.Rules) && reflect.DeepEqual(old.Tags, n.Tags) && reflect.DeepEqual(old.Capabilities, n.Capabilities) {
 		return
 	}

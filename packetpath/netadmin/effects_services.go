@@ -25,7 +25,7 @@ func (l *effectList) addServices(before, after *network.Set, old, n *network.Ent
 	}
 	const filtering = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities |
 		network.NetworkServices | network.NetworkServiceTags | network.NetworkPolicy | network.NetworkPolicyLevel
-	if old.BasisOf(filtering) != n.BasisOf(filtering) {
+	if old.Network != n.Network && old.BasisOf(filtering) != n.BasisOf(filtering) {
 		l.addFilteredNames(after, old.Network, n.Network)
 	}
 }

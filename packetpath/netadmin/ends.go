@@ -8,6 +8,7 @@ import (
 	"weak"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -204,7 +205,8 @@ func (e *ends) apply(ctx context.Context, why string, changes network.DeviceChan
 		what += fmt.Sprintf(", and %d more", len(changes)-1)
 	}
 	attempt := &admin.Attempt{By: "the cluster", What: what}
-	_, err := e.log.Change(admin.WithAttempt(ctx, attempt), why, &fsm.Batch{Commands: deviceCommands(changes, nil)})
+	ctx = guard.By(admin.WithAttempt(ctx, attempt), guard.Timer)
+	_, err := e.log.Change(ctx, why, &fsm.Batch{Commands: deviceCommands(changes, nil)})
 	if err != nil && ctx.Err() == nil {
 		e.out.Warn("devices whose time is over are still in the log; retrying", "peers", len(changes), "error", err)
 	}

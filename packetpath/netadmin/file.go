@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/packetpath/internal/netfile"
@@ -51,11 +52,16 @@ func (svc *Service) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*ad
 	if err != nil {
 		return nil, badFile(err)
 	}
+	request := &guard.Request{Way: guard.File, Readmit: q.Readmit}
+	ctx = guard.With(ctx, request)
 	var p *filePlan
 	plan := func(state *fsm.State) (_ []fsm.Command, err error) {
 		if p == nil || p.before.Networks != state.Networks || p.before.Records != state.Records {
 			if p, err = svc.planFile(ctx, state, file, q); err != nil {
 				return nil, err
+			}
+			if len(p.commands) > 0 {
+				p.answer.Effects = append(request.Effects(), p.undecidedEffects(p.after)...)
 			}
 			p.answer.Effects = append(p.answer.Effects, svc.newOldClients(ctx, state.Networks, p.after.Networks, p.id)...)
 		}
@@ -143,7 +149,6 @@ func (svc *Service) planFile(ctx context.Context, state *fsm.State, file *netfil
 	if err := svc.permitCommands(rights, state, p.commands); err != nil { // so that a dry run is refused, too
 		return nil, err
 	}
-	p.after = after
 	old, existed := state.Networks.Network(id)
 	if err := checkPolicyFits(state.Networks, after.Networks, id, !existed || old.Policy != p.merged.Network.Policy); err != nil {
 		return nil, badFile(file.PolicyError(err))
@@ -152,9 +157,14 @@ func (svc *Service) planFile(ctx context.Context, state *fsm.State, file *netfil
 		const hint = "nothing was changed; the line of a rule counts from the start of the rules"
 		return nil, admin.Refuse("", file.TestErrors(failures).Error(), hint)
 	}
+	verdict, err := svc.guard.Try(ctx, state, p.commands, svc.view.Clock().Now())
+	if err != nil {
+		return nil, err
+	}
+	p.after = verdict.After
 	n, _ := after.Networks.Network(id)
 	p.answer = &admin.AppliedNetwork{
-		ID: id, Name: n.Name, Differences: svc.fileDifferences(state, after, p), NotInFile: p.merged.Kept, Tests: len(n.Tests),
+		ID: id, Name: n.Name, Differences: svc.fileDifferences(state, p.after, p), NotInFile: p.merged.Kept, Tests: len(n.Tests),
 	}
 	p.answer.Plan = planID(state, p.answer)
 	if len(p.answer.Differences) == 0 {
@@ -164,7 +174,6 @@ func (svc *Service) planFile(ctx context.Context, state *fsm.State, file *netfil
 	if err := state.CheckCommand(&fsm.Batch{Commands: p.commands}); err != nil { // an older log could stop half way
 		return nil, err
 	}
-	p.answer.Effects = append(effectsBetween(state, after, id), p.undecidedEffects(after)...)
 	return p, nil
 }
 

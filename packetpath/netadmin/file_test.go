@@ -118,7 +118,7 @@ func TestWhatAFileDoesNotNameStays(t *testing.T) {
 		"[services.web]\nforwards = ['192.0.2.1:80']\n[devices.0000000003]\nauthorized = true\n"
 	id := applied(t, c, more, false).ID
 	asked := network.AskedDevices{{Network: id, Device: vl1.Identity{Address: 9}}}
-	if _, err := c.log.(*logtest.Log).Propose(t.Context(), fsm.Asked{AskedDevices: asked}); err != nil {
+	if _, err := c.log.Change(t.Context(), "ask", fsm.Asked{AskedDevices: asked}); err != nil {
 		t.Fatal(err)
 	}
 	a := applied(t, c, homeFile, false)

@@ -32,6 +32,7 @@ func brokenIn(set *network.Set, n *network.Entry) []admin.Effect {
 		}
 	}
 	list.addStoredPolicy(set, n)
+	list.addUnknownAudience(set, new(network.Network), n.Network)
 	withoutPool := slices.DeleteFunc(slices.Clone(families[:]), func(f family) bool { return len(f.pools(n.Pools)) > 0 })
 	for d := range set.Devices(n.ID) {
 		if !d.Authorized {

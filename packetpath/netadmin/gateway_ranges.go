@@ -49,11 +49,6 @@ func GatewaysElsewhere(state *fsm.State, n *network.Network, target netip.Prefix
 	return ""
 }
 
-// effectsBetween returns all effects of a change of a network.
-func effectsBetween(before, after *fsm.State, id vl2.NetworkID) []admin.Effect {
-	return append(effectsOf(before.Networks, after.Networks, id), rangeEffects(before, after, id)...)
-}
-
 // rangeEffects returns the effects of a change that depend on more than the networks: on where the gateways are, and on the feature level.
 func rangeEffects(before, after *fsm.State, id vl2.NetworkID) []admin.Effect {
 	n, exists := after.Networks.Network(id)

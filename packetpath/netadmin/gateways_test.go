@@ -67,7 +67,7 @@ func TestEditGatewayRoutes(t *testing.T) {
 		{lan, "", "", ""},
 		{both, "", "", "devices lose the route to " + both},
 		{lan + " through guest", "", both, "has no route"},
-		{"", lan + " through guest for staff", both + "; " + lan + " through guest for staff", ""},
+		{"", lan + " through guest for staff", both + "; " + lan + " through guest for staff", "(guest): aa00000003 (laptop)"},
 		{"", "internet through pi1", both + "; 0.0.0.0/0 through pi1", "allowDefault=1"},
 		{"", lan + " through old", both + " or old", "(old), which is not authorized"},
 		{"", "fd07::/64 through pi1", both + "; fd07::/64 through pi1", "has no IPv6 address"},

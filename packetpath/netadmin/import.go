@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/devicetable"
@@ -24,6 +25,8 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 	if err != nil {
 		return nil, &admin.Error{Status: http.StatusBadRequest, What: what, Why: err.Error()}
 	}
+	request := &guard.Request{Way: guard.Table, Readmit: q.Readmit}
+	ctx = guard.With(ctx, request)
 	var planned *tableImport
 	var plannedFor *fsm.State
 	plan := func(state *fsm.State) ([]fsm.Command, error) {
@@ -54,7 +57,7 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 	}
 	answer := planned.counts()
 	answer.Devices = planned.describe(r.After.Networks)
-	answer.Effects = append(planned.effects(), effectsOf(r.Before.Networks, r.After.Networks, q.Network)...)
+	answer.Effects = append(planned.effects(), request.Effects()...)
 	return answer, nil
 }
 
@@ -174,7 +177,7 @@ func (p *tableImport) differences(old, d *network.Device) (all []string) {
 	return all
 }
 
-// effects returns what the operator may not expect of this table. [effectsOf] adds what any change can do.
+// effects returns what the operator may not expect of this table. The judge adds what any change can do.
 func (p *tableImport) effects() (all []admin.Effect) {
 	for _, text := range p.table.Warnings {
 		all = append(all, admin.Effect{Kind: "table", Text: text, Minor: true})
@@ -185,7 +188,6 @@ func (p *tableImport) effects() (all []admin.Effect) {
 		}
 	}
 	add("stays-out", true, p.keptOut, "blocked earlier, and still blocked: %s; --readmit authorizes such devices")
-	add("readmitted", false, p.readmitted, "blocked earlier, and authorized again: %s")
 	add("table-shuts-out", false, p.dismissed, "the table takes the access of %s")
 	add("rights-kept", true, p.keptRights, "an empty cell does not remove the tags or capabilities of %s: write none to remove them")
 	return all

@@ -29,7 +29,6 @@ type tableImport struct {
 	wanted   map[netip.Addr]*devicetable.Row // the IP addresses in the table
 
 	keptOut    []*devicetable.Row // were shut out, and stay out
-	readmitted []*devicetable.Row // were shut out, and are authorized again
 	dismissed  []*devicetable.Row // were authorized, and are shut out
 	keptRights []*devicetable.Row // have tags or capabilities, and an empty cell for them
 }
@@ -167,7 +166,6 @@ func (p *tableImport) setAccess(e *edit, old *network.Device) error {
 		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized|network.DeviceKeepOut, true
 	case p.readmit:
 		e.Set, e.To.Authorized = e.Set|network.DeviceAuthorized, true
-		p.readmitted = append(p.readmitted, e.row)
 	case p.table.HasAuthorized:
 		return fmt.Errorf("device %s was blocked: write no in its row, or authorize it again with --readmit", e.row.Address)
 	default:

@@ -47,7 +47,19 @@ func checkPolicyFits(before, after *network.Set, id vl2.NetworkID, isSaved bool)
 	if err := checkWords(after, atLevel6(n.Network), formerTags); err != nil {
 		return err
 	}
+	if err := checkEffect(after, atLevel6(n.Network)); err != nil {
+		return err
+	}
 	return checkSize(after, n.Network)
+}
+
+// checkEffect finds the words that do nothing.
+func checkEffect(set *network.Set, n *network.Network) error {
+	acl, err := reach.Policy(n)
+	if err != nil {
+		return err
+	}
+	return acl.CheckEffect(policy.NewInventory(acl.Network, policyDevices(set, n.ID)))
 }
 
 func checkWords(set *network.Set, n *network.Network, formerTags []network.Tag) error {

@@ -174,13 +174,22 @@ func TestEffectsOfPolicy(t *testing.T) {
 	wantParts(t, fmt.Sprint(byRules.Effects), "the rules replace the policy", "laptop and phone can no longer reach printer on tcp/9100",
 		"laptop, phone, printer and pi can no longer reach dns, except on tcp/53 and udp/53")
 	for name, want := range map[string]string{
-		"lp":      "no device, service or value of a tag is called laptop|laptop can no longer reach 192.168.7.0/24",
-		"Printer": "printer means 2 devices|phone can now reach laptop on tcp/9100",
-		"DNS":     "dns does not mean the device with this name",
+		"lp":      "they now have lp in place of laptop",
+		"a and b": "they now have a and b in place of laptop",
+		"Printer": "has the name Printer, which means device 0000000003",
+		"DNS":     "dns does not mean the device with this name|they now have 0000000001 in place of laptop",
 	} {
 		rename := admin.DeviceChange{Address: 1, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: name}}
-		p := preview(t, c, &admin.Proposal{Devices: &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}})
-		wantParts(t, fmt.Sprint(p.Effects), strings.Split(want, "|")...)
+		changes := &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}
+		p, err := c.PreviewChange(t.Context(), &admin.Proposal{Devices: changes})
+		said := fmt.Sprint(err)
+		if err == nil {
+			said = fmt.Sprint(p.Effects)
+		}
+		wantParts(t, said, strings.Split(want, "|")...)
+		if strings.Contains(said, "reach-") {
+			t.Errorf("the name %s changes who reaches whom: %s", name, said)
+		}
 	}
 }
 
@@ -376,10 +385,13 @@ func TestStoredPoliciesAreUpgraded(t *testing.T) {
 		c := newFileAPI(t)
 		setLevel(t, c, network.PolicyLevel)
 		id := applied(t, c, officeWith("tests =", "# "), false).ID
-		store := network.Change{Op: network.NetworkSet, Set: network.NetworkPolicy, To: network.Network{ID: id, Policy: tc.text}}
+		store := network.Change{Op: network.NetworkSet, Set: network.NetworkPolicy, To: network.Network{ID: id}}
+		store.To.Policy = tc.text + "\neverybody reaches dns"
+		c.guard.SetJudge(nil) // as an earlier release has stored it
 		if _, err := c.log.Change(t.Context(), "store", &fsm.Network{Change: store}); err != nil {
 			t.Fatal(err)
 		}
+		c.guard.SetJudge(c.judge)
 		check := func(upgraded bool, flaw string) {
 			t.Helper()
 			newEnds(c).upgradePolicies(t.Context())

@@ -6,6 +6,7 @@ import (
 	"weak"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
@@ -67,7 +68,7 @@ func (svc *Service) upgradePoliciesIn(ctx context.Context, set *network.Set) err
 		}
 		attempt := &admin.Attempt{By: "the cluster", What: what}
 		batch := &fsm.Batch{Commands: []fsm.Command{&fsm.Network{Change: change}}}
-		r, err := svc.log.Change(admin.WithAttempt(ctx, attempt), "upgrade policy", batch)
+		r, err := svc.log.Change(guard.By(admin.WithAttempt(ctx, attempt), guard.Timer), "upgrade policy", batch)
 		if err != nil && !errors.Is(r.Err, network.ErrChanged) && !errors.Is(r.Err, network.ErrUnknown) {
 			return err
 		}
@@ -82,6 +83,10 @@ func (l *effectList) addStoredPolicy(set *network.Set, n *network.Entry) {
 	case acl == nil || err != nil: // policyFlaws has the error
 	case !isLevel5Policy(n.Network):
 		l.addUnfit(acl, policyDevices(set, n.ID))
+		if err := checkEffect(set, n.Network); err != nil {
+			l.addf("policy-idle", "", "a word of the policy does nothing: %v", err)
+		}
+		l.addUnreached(acl, n.Network, nil)
 	default:
 		if _, difference := reviewLevel5Policy(set, n.Network); difference != nil {
 			l.addf(problem.PolicyOutdated.Code, "", "the policy keeps its rules of feature level 5 until it is saved again: %v", difference)

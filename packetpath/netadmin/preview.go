@@ -3,7 +3,6 @@ package netadmin
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
@@ -34,11 +33,11 @@ func (svc *Service) try(ctx context.Context, what string, plan plan) (_ fsm.Resp
 	if err := state.CheckCommand(new(fsm.Network)); err != nil { // the cluster's feature level has no networks
 		return r, refusal(what, err)
 	}
-	after, err := state.Try(&fsm.Batch{Commands: commands}, time.Now())
+	verdict, err := svc.guard.Try(ctx, state, commands, svc.view.Clock().Now())
 	if r.Err = err; err != nil {
 		return r, refusal(what, err)
 	}
-	r.After = after
+	r.After = verdict.After
 	return r, nil
 }
 
@@ -72,7 +71,11 @@ func (svc *Service) PreviewChange(ctx context.Context, p *admin.Proposal) (*admi
 	if err != nil {
 		return nil, err
 	}
-	preview := &admin.ChangePreview{Effects: orEmpty(o.effects())}
+	preview, effects := new(admin.ChangePreview), o.request.Effects()
+	if p.Change != nil || p.Devices != nil {
+		preview.Plan = planOf(effects)
+	}
+	preview.Effects = orEmpty(o.reviewed(effects))
 	preview.Before, _ = svc.networkIn(o.before, o.id) // nil for a new network
 	preview.After, _ = svc.networkIn(o.after, o.id)   // nil for a deleted one
 	if p.Devices != nil {

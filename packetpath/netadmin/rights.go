@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"strings"
 
@@ -38,7 +37,6 @@ func (svc *Service) permitCommands(rights *admin.Rights, state *fsm.State, comma
 			err = cmp.Or(err, rights.PermitNetwork(command.To.ID), svc.permitTargets(rights, state, &command.Change))
 		case fsm.Devices:
 			err = cmp.Or(err, rights.PermitNetwork(command.DeviceChanges[0].To.Network)) // a plan is for one network
-			err = cmp.Or(err, svc.permitReadmissions(rights, state, command.DeviceChanges))
 		}
 		if err != nil {
 			return err
@@ -59,24 +57,6 @@ type Holders interface {
 
 // SetHolders must be called before the admin API runs. Without it, the service knows no people and no credentials.
 func (svc *Service) SetHolders(h Holders) { svc.holders = h }
-
-// permitReadmissions refuses to authorize a device that was shut out with its owner. That would undo a decision of the role everything.
-func (svc *Service) permitReadmissions(rights *admin.Rights, state *fsm.State, changes network.DeviceChanges) error {
-	for i := range changes {
-		change := &changes[i]
-		d, known := state.Networks.Device(change.To.Network, change.To.Address)
-		authorizes := change.Set&network.DeviceAuthorized != 0 && change.To.Authorized
-		switch {
-		case svc.holders == nil || !authorizes || !known || d.Owner == "":
-		case d.Barred() && svc.holders.IsOwnerShutOut(state, d):
-			action := fmt.Sprintf("authorizing device %s, whose owner is blocked,", d.Address)
-			return rights.PermitRole(admin.ConsoleEverything, action)
-		case !d.ShutOut():
-			change.Set |= network.DeviceKeepOut // the state may be old, and the owner shut out meanwhile
-		}
-	}
-	return nil
-}
 
 // permitTargets applies [admin.Rights.PermitTargets]. It binds a change of targets to the revision of the network, so that it cannot bring
 // back one that was removed meanwhile.

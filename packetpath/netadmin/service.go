@@ -6,6 +6,7 @@
 //	change.go      changes of networks; change_devices.go has those of devices, adopt.go whole networks
 //	settings.go    the settings of a network, in the admin API and in the log
 //	rights.go      which commands a caller may make
+//	judge.go       the rules that every change must keep, whichever way it comes; judge_*.go have their checks
 //	preview.go     dry runs; effects.go lists what a change does, flaws.go the settings that cannot work
 //	file.go        networks as files; file_plan.go makes the commands for one, tests.go runs the tests of networks
 //	import.go      tables of devices; import_plan.go compares their rows with the network
@@ -28,6 +29,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/gateway"
@@ -107,6 +109,7 @@ type Service struct {
 	self     *vl1.SecretIdentity
 	view     *fsm.View
 	log      Log
+	guard    *guard.Guard     // of the log
 	cluster  *cluster.Cluster // may be nil
 	presence Presence
 	out      *slog.Logger
@@ -125,9 +128,19 @@ type Service struct {
 	ledger          atomic.Pointer[decodedLedger]
 }
 
-// New returns a service. It starts nothing.
+// New returns a service, whose rules then judge all changes of networks in the log. It starts nothing.
 func New(o Options) *Service {
-	return &Service{self: o.Root, view: o.View, log: o.Log, cluster: o.Cluster, presence: o.Presence, out: o.Logger}
+	svc := &Service{self: o.Root, view: o.View, log: o.Log, cluster: o.Cluster, presence: o.Presence, out: o.Logger}
+	guarded, isGuarded := o.Log.(guard.Guarded)
+	if !isGuarded {
+		wrapper := guard.Around(o.View, func(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
+			return o.Log.Change(ctx, what, c) // a service that only reads may have no log
+		})
+		svc.log, guarded = wrapper, wrapper
+	}
+	svc.guard = guarded.Guard()
+	svc.guard.SetJudge(svc.judge)
+	return svc
 }
 
 // SetNames makes lists show the DNS names of devices. Call it before the first request.

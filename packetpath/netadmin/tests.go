@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
@@ -20,29 +20,28 @@ import (
 const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities | network.NetworkServiceTags | network.NetworkTests |
 	network.NetworkPolicy
 
-// checkAccess refuses a change of the network n after which its policy does not fit its devices, or that breaks a test, or adds one that
-// fails. A test that fails already does not hold up other changes.
-func (svc *Service) checkAccess(state *fsm.State, n *network.Network, q *network.Change) error {
-	next := n.With(q)
-	runsTests := q.Set&tested != 0 && len(next.Tests) > 0
-	if !runsTests && (next.Policy == "" || q.Set&PolicyMeaning == 0) {
-		return nil
+// checkPoliciesAndTests refuses a change after which a policy does not fit its devices, or that breaks a test, or adds one that fails. A
+// test that fails already does not hold up other changes. Neither holds up a revocation or a restore.
+func (r *review) checkPoliciesAndTests() guard.Finding {
+	for _, c := range r.networks {
+		set := r.networkFields(c.id)
+		if c.n == nil || r.comesBy(guard.Revocation) {
+			continue
+		}
+		if set&PolicyMeaning != 0 {
+			if err := checkPolicyFits(r.before, r.after, c.id, set&network.NetworkPolicy != 0); err != nil {
+				return guard.Finding{Refusal: fmt.Errorf("policy: %w", err)}
+			}
+		}
+		if set&tested == 0 {
+			continue
+		}
+		if broken := brokenTests(r.before, r.after, c.id); len(broken) > 0 {
+			const hint = "fix the rules, or change rules and tests together with rootctl network export and apply"
+			return refuse(reach.Join(broken).Error(), hint)
+		}
 	}
-	after, err := svc.tryCommands(state, &fsm.Network{Change: *q})
-	if err != nil {
-		return err
-	}
-	if err := checkPolicyFits(state.Networks, after.Networks, n.ID, q.Set&network.NetworkPolicy != 0); err != nil {
-		return fmt.Errorf("policy: %w", err)
-	}
-	if !runsTests {
-		return nil
-	}
-	if broken := brokenTests(state.Networks, after.Networks, n.ID); len(broken) > 0 {
-		const hint = "fix the rules, or change rules and tests together with rootctl network export and apply"
-		return admin.Refuse("", reach.Join(broken).Error(), hint)
-	}
-	return nil
+	return guard.Finding{}
 }
 
 // addTests names the tests that a change breaks.

@@ -99,10 +99,14 @@ func (l *Live) Restore(ctx context.Context, archive io.Reader, o admin.RestoreOp
 		return nil, refusal(err)
 	}
 	r := l.newUpload(o.Readmit)
+	r.forgotten = o.Forgotten
 	before := l.cluster.View().State().Peers
 	index, err := r.send(ctx, a)
 	if err != nil {
 		r.abandon(ctx, l.log)
+		return nil, err
+	}
+	if err := r.readmitForgotten(ctx); err != nil {
 		return nil, err
 	}
 	st := l.cluster.View().State()
@@ -127,6 +131,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 		return nil, refusal(err)
 	}
 	r := l.newUpload(o.Readmit)
+	r.forgotten = o.Forgotten
 	var archived *fsm.State
 	if err := a.Peers(func(st *fsm.State) error { archived = st; return r.checkCluster(st) }, nil); err != nil {
 		return nil, refusal(err)
@@ -135,7 +140,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, err
 	}
-	if err := r.plan(archived, nets); err != nil {
+	if nets, err = r.plan(ctx, archived, nets); err != nil {
 		return nil, err
 	}
 	done := r.networks
@@ -149,6 +154,9 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	}
 	if err != nil {
 		r.abandon(ctx, l.log)
+		return nil, err
+	}
+	if err := r.readmitForgotten(ctx); err != nil {
 		return nil, err
 	}
 	l.log.Warn("networks restored", "index", done.Index)
@@ -271,6 +279,9 @@ type upload struct {
 	readmit  bool
 	networks *admin.NetworksRestoration // what the restore changes; nil: the archive has no networks
 
+	forgotten    bool          // forgotten devices get their access back
+	readmissions []fsm.Command // of those
+
 	planRecords *RecordsPlanner
 	records     *admin.RecordsDiff // nil: none differ
 }
@@ -321,7 +332,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	}
 	if n, _ := archived.Networks.Len(); n > 0 {
 		nets := archived.Networks.Only(func(vl2.NetworkID) bool { return true })
-		if err := u.plan(archived, nets); err != nil {
+		if nets, err = u.plan(ctx, archived, nets); err != nil {
 			return 0, err
 		}
 		if _, err := u.sendNetworks(admin.WithAttempt(ctx, nil), nets); err != nil {
@@ -337,26 +348,6 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 		answer, err := u.cluster.Change(ctx, whatRestore, end)
 		return answer.Index, err
 	})
-}
-
-// plan computes what a restore of some networks of a state changes, by restoring them into a copy of the current state.
-func (u *upload) plan(archived *fsm.State, chosen *network.Set) error {
-	const listed = 1000
-	now := u.cluster.View().State()
-	w := network.NewWriter(now.Networks)
-	if err := w.Restore(now.Index+1, now.Time, chosen, u.readmit); err != nil {
-		return admin.Refuse(whatRestore, err.Error(), "")
-	}
-	source := *archived
-	source.Networks, source.Access = chosen, fsm.Access{} // the caller compares the access rules
-	p := Decide(liveEvidence(&source, now, Intent{Readmit: u.readmit}))
-	u.networks = &admin.NetworksRestoration{NetworksDiff: *snapshot.CompareNetworks(now.Networks, w.Set(), listed), Openings: p.ComesBack}
-	for _, ended := range p.StaysEnded {
-		if ended.Kind == KindDevice {
-			u.networks.StayOut++
-		}
-	}
-	return nil
 }
 
 // sendNetworks proposes networks in parts, one after the other.

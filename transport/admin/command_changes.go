@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -16,6 +17,8 @@ type NetworkCommand struct {
 	Network string `json:"network,omitempty"` // its name, its ID, or the beginning of the ID; not for create
 	DryRun  bool   `json:"dry_run,omitempty"`
 	Hold    bool   `json:"hold,omitempty"` // do not make the change if it has an effect that is not minor
+	// Plan is the plan in the preview of a held change. The change is refused if it would now have other effects.
+	Plan string `json:"plan,omitempty"`
 
 	Create  *CreateCommand  `json:"create,omitempty"`
 	Change  *Change         `json:"change,omitempty"` // setting "routes" also replaces the routes through gateways
@@ -80,10 +83,13 @@ func (c *Client) RunNetworkCommand(ctx context.Context, q *NetworkCommand) (*Com
 }
 
 // Confirmed returns the command that makes the change of a held result. It names the same network and devices, even if they get other
-// names meanwhile.
+// names meanwhile, and is refused if it would have other effects than were shown.
 func (q *NetworkCommand) Confirmed(held *CommandResult) *NetworkCommand {
 	confirmed := q.aimedAt(held.target())
 	confirmed.Hold = false
+	if held.Preview != nil {
+		confirmed.Plan = held.Preview.Plan
+	}
 	return confirmed
 }
 
@@ -212,6 +218,7 @@ func (r *commandRun) create(ctx context.Context) error {
 func (r *commandRun) changeNetwork(ctx context.Context) (err error) {
 	change := *r.q.Change
 	change.ID, change.Set = r.Before.ID, slices.Clone(change.Set)
+	change.Plan = cmp.Or(r.q.Plan, change.Plan)
 	hasGateways := len(r.Before.GatewayRoutes)+len(change.GatewayRoutes) > 0 // otherwise the member may be too old for that setting
 	if hasGateways && slices.Contains(change.Set, nameIn(&change, &change.Routes)) {
 		change.Mark(&change.GatewayRoutes)

@@ -114,7 +114,8 @@ func (r *commandRun) changeDevices(ctx context.Context) error {
 }
 
 func (r *commandRun) changeFound(ctx context.Context, index DeviceIndex, found []DeviceName, change DeviceChange) error {
-	q, target := &DeviceChanges{Network: r.Before.ID, Brief: r.q.Devices.Brief}, &commandTarget{Network: r.Before.ID}
+	q := &DeviceChanges{Network: r.Before.ID, Brief: r.q.Devices.Brief, Plan: r.q.Plan}
+	target := &commandTarget{Network: r.Before.ID}
 	for _, d := range found {
 		change.Address, change.Revision = d.Address, d.Revision
 		q.Devices, target.Devices = append(q.Devices, change), append(target.Devices, d.Address)

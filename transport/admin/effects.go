@@ -50,6 +50,8 @@ type ChangePreview struct {
 	After   *Network `json:"after"`             // nil: the change deletes it
 	Devices []Device `json:"devices,omitempty"` // the changed devices afterwards, without the forgotten ones
 	Effects []Effect `json:"effects"`
+	// Plan identifies the effects. A change that has it is made only while it has the same ones.
+	Plan string `json:"plan,omitempty"`
 }
 
 // NetworkItems are single elements of the lists of a network.

@@ -103,6 +103,8 @@ type DeviceOwner struct {
 	Device  vl1.Address   `json:"device"`
 	Owner   string        `json:"owner" limit:"256"` // "": nobody
 	DryRun  bool          `json:"dry_run,omitempty"`
+	// Warnings are only in an answer: who gains or loses whom by the new owner, one in each line.
+	Warnings string `json:"warnings,omitempty" limit:"lines"`
 }
 
 func (q *DeviceOwner) preview() bool { return q.DryRun }

@@ -24,8 +24,9 @@ type NetworkFile struct {
 	Prune  bool `query:"prune"` // remove what the file does not name
 	DryRun bool `query:"dry_run"`
 	// Plan is [AppliedNetwork.Plan] of a dry run. The change is refused if it would now be another one. Empty: any.
-	Plan string `query:"plan"`
-	File []byte `body:"the file, in UTF-8 or UTF-16"`
+	Plan    string `query:"plan"`
+	Readmit bool   `query:"readmit"` // authorize devices that were blocked, or whose access has ended, if the file says so
+	File    []byte `body:"the file, in UTF-8 or UTF-16"`
 }
 
 // MaxNetworkFile is the largest size of a network's file in bytes.

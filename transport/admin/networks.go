@@ -145,6 +145,8 @@ type Change struct {
 	// PolicyLevel is the feature level that the text of the policy needs. An older rootd, which would misread that text,
 	// refuses the change.
 	PolicyLevel uint16 `json:"policy_level,omitempty"`
+	// Plan is the plan of a preview. The change is refused if it would now have other effects. Empty: any.
+	Plan string `json:"plan,omitempty"`
 }
 
 // Device is a ZeroTier node in a network, or one that tries to join it.
@@ -255,6 +257,8 @@ type DeviceChanges struct {
 	Devices []DeviceChange `json:"devices" limit:"250000"`
 	// Brief spares the round trip to the members that serve the devices. The answer then does not show whether they are online.
 	Brief bool `json:"brief,omitempty"`
+	// Plan is the plan of a preview. The change is refused if it would now have other effects. Empty: any.
+	Plan string `json:"plan,omitempty"`
 }
 
 // MaxDeviceChanges is the largest number of devices in one change.

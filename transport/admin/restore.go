@@ -23,6 +23,8 @@ type RestoreOptions struct {
 	Alone bool `query:"alone"` // even if no other root of the planet can serve the clients
 	// Readmit authorizes devices again that were deauthorized after the archive was saved.
 	Readmit bool `query:"readmit"`
+	// Forgotten authorizes devices again that were forgotten after the archive was saved. Blocked ones stay blocked.
+	Forgotten bool `query:"forgotten"`
 }
 
 // NetworksRestoreOptions choose networks.
@@ -31,6 +33,8 @@ type NetworksRestoreOptions struct {
 	DryRun   bool   `query:"dry_run"`
 	Force    bool   `query:"force"`
 	Readmit  bool   `query:"readmit"`
+	// Forgotten is as in [RestoreOptions].
+	Forgotten bool `query:"forgotten"`
 	// Whole makes a dry run show the records of a [Restores.Restore], also those that belong to no network.
 	Whole bool `query:"whole"`
 }

@@ -7,10 +7,14 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // reviewField is a hidden field of forms. If a form has it, a change that cuts devices off or cannot work waits for a confirmation.
 const reviewField = "review"
+
+// planField is a hidden field of a confirmation. The change is refused if it would now have other effects than the page has shown.
+const planField = "confirmed-plan"
 
 // heldChange is a change that waits for its confirmation.
 type heldChange struct {
@@ -34,7 +38,18 @@ func (q *request) review(p *admin.Proposal) ([]string, error) {
 	}
 	q.held = &heldChange{Warnings: warnings, Form: maps.Clone(q.PostForm)}
 	q.held.Form.Del(reviewField)
+	if preview.Before != nil {
+		q.held.Form.Set(planField, preview.Before.ID.String()+preview.Plan)
+	}
 	return nil, admin.Refuse("", "nothing was changed: "+strings.Join(warnings, "; "), "")
+}
+
+// confirmedPlan returns the plan that was confirmed for a network, or "". One form can change several networks.
+func (q *request) confirmedPlan(id vl2.NetworkID) string {
+	if plan, isForIt := strings.CutPrefix(q.PostForm.Get(planField), id.String()); isForIt {
+		return plan
+	}
+	return ""
 }
 
 // saveChange changes a network, and returns the message for success with the warnings in the answer.
@@ -45,6 +60,7 @@ func (q *request) saveChange(c *admin.Change, done string) (string, error) {
 	if err := admin.PermitChange(q.Context(), q.Source, c); err != nil {
 		return "", err
 	}
+	c.Plan = q.confirmedPlan(c.ID)
 	if _, err := q.review(&admin.Proposal{Change: c}); err != nil {
 		return "", err
 	}
@@ -60,6 +76,7 @@ func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, erro
 	if err := q.check(c); err != nil {
 		return "", err
 	}
+	c.Plan = q.confirmedPlan(c.Network)
 	warnings, err := q.review(&admin.Proposal{Devices: c})
 	if err != nil {
 		return "", err

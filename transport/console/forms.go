@@ -51,7 +51,7 @@ func fieldOf(err error, form url.Values) (field string) {
 	for _, name := range slices.Sorted(maps.Keys(form)) {
 		value := strings.ToLower(strings.TrimSpace(form.Get(name)))
 		switch {
-		case slices.Contains([]string{"do", reviewField, "revision", "network", "device"}, name), value == "on":
+		case slices.Contains([]string{"do", reviewField, planField, "revision", "network", "device"}, name), value == "on":
 		case strings.Contains(message, "invalid "+name):
 			return name
 		case len(value) > longest && strings.Contains(message, value):

@@ -252,6 +252,12 @@ func networkRules() *page {
 			if err != nil {
 				return "", badInput(inField("rules", err))
 			}
+			if q.PostForm.Has("revision") { // the form has the whole text, so it would undo a later change
+				if _, err := q.shownNetwork(); err != nil {
+					return "", err
+				}
+				c.Revision = n.Revision
+			}
 			if c.Policy != "" {
 				return q.saveChange(c, "Policy saved. Devices that are online use it within a second")
 			}

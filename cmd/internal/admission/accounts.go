@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -131,7 +132,7 @@ func (a *Service) Arrive(ctx context.Context, who *Person) error {
 		return nil
 	}
 	attempt := &admin.Attempt{By: who.Name}
-	return a.records.EditIfNeeded(admin.WithAttempt(ctx, attempt), "note a sign-in", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(guard.By(admin.WithAttempt(ctx, attempt), guard.SignIn), "note a sign-in", func(tx *records.Tx) error {
 		attempt.What = arrive(tx, who)
 		return nil
 	})

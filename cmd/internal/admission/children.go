@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -203,7 +204,7 @@ func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) (
 		c.listed[i].Revoked = c.listed[i].Command == ""
 	}
 	admin.Expect(ctx, c.listed)
-	if err := a.records.Edit(ctx, what, c.revoke); err != nil {
+	if err := a.records.Edit(guard.By(ctx, guard.Revocation), what, c.revoke); err != nil {
 		return nil, err
 	}
 	remaining, err := a.childrenOf(ctx, a.state(), q) // a device may have got in meanwhile

@@ -10,8 +10,11 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -31,6 +34,16 @@ var (
 	// ErrIsIn is returned for a device that needs no admission.
 	ErrIsIn = errors.New("the device is in the network already")
 )
+
+// letIn runs the transaction of an invitation or a sign-in.
+func (a *Service) letIn(ctx context.Context, way guard.Way, what string, decide func(*records.Tx) error) error {
+	request := &guard.Request{Way: way}
+	err := a.records.Edit(guard.With(ctx, request), what, decide)
+	if errors.Is(request.Refusal, netadmin.ErrNoAddress) {
+		return &Rejection{http.StatusConflict, "The network has no free IP address for this device. Ask an operator to widen its pool."}
+	}
+	return err
+}
 
 // CleanName makes a name of what a device or a stranger has sent.
 func CleanName(text string) string {

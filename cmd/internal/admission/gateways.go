@@ -63,7 +63,7 @@ func gatewayNotes(s *fsm.State, n *network.Network, t *admin.InvitationTerms) (n
 				"if it is in the same LAN, add --same-lan", target, others))
 		}
 	}
-	return append(notes, netadmin.CoveringNotes(s, n, t.GatewayTo)...)
+	return slices.Concat(notes, netadmin.CoveringNotes(s, n, t.GatewayTo), netadmin.PolicyNotes(n, t.GatewayTo))
 }
 
 // checkSite refuses a gateway that may be in another LAN with the same range. After a failover, an address would mean another machine.

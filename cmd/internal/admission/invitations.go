@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -151,7 +152,7 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		return nil, err
 	}
 	made := &admin.NewInvitation{Invitation: describe(v, a.now())}
-	made.Notes = nameNotes(a.state(), n, q)
+	made.Notes = append(nameNotes(a.state(), n, q), netadmin.AddressNotes(a.state().Networks, n.Network)...)
 	if q.DryRun {
 		made.ID = ""
 		if getsNames(n, q) {
@@ -195,7 +196,7 @@ func (a *Service) addNames(ctx context.Context, n *network.Entry, q *admin.Invit
 	if err != nil {
 		return []string{"devices get no names, because the service dns was not added: " + err.Error()}
 	}
-	return []string{"added the service dns, which gives the devices " + changed.ServiceText(&changed.Services[0])}
+	return append([]string{"added the service dns, which gives the devices " + changed.ServiceText(&changed.Services[0])}, changed.Warnings...)
 }
 
 // Invitations implements [admin.Invitations].
@@ -233,7 +234,7 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 	if q.DryRun {
 		err = a.records.Try(revoke)
 	} else {
-		err = a.records.Edit(ctx, "revoke invitation "+strings.ToLower(q.ID), revoke)
+		err = a.records.Edit(guard.By(ctx, guard.Revocation), "revoke invitation "+strings.ToLower(q.ID), revoke)
 	}
 	if err != nil {
 		return nil, err
@@ -273,6 +274,6 @@ func nameNotes(s *fsm.State, n *network.Entry, q *admin.InvitationRequest) []str
 	if q.Name == "" || name == q.Name {
 		return nil
 	}
-	const note = "another device is called %s, so a new one will be called %s: to replace that device, first rename or forget it"
+	const note = "another device is called %s, so a new one will be called %s: to replace that device, first forget it"
 	return []string{fmt.Sprintf(note, q.Name, name)}
 }

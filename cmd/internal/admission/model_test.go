@@ -88,6 +88,12 @@ func (d *modelDevice) tags() map[uint32]uint32 {
 	return sum
 }
 
+// admit adds a grant. A tag that an operator has set stays as it is.
+func (d *modelDevice) admit(grant modelGrant) {
+	maps.DeleteFunc(grant.tags, func(id, value uint32) bool { return d.hand[id] != 0 && d.hand[id] != value })
+	d.known, d.grants = true, append(d.grants, grant)
+}
+
 func (d *modelDevice) end(from string) {
 	d.grants = slices.DeleteFunc(d.grants, func(g modelGrant) bool { return g.from == from })
 }
@@ -253,7 +259,7 @@ func (w *modelWorld) redeem() {
 		w.fail("the invitation is open: %v", open)
 	case spent:
 		v.left--
-		d.known, d.grants = true, append(d.grants, modelGrant{v.id, after(v.terms.ForSeconds), tagMap(v.terms.Tags)})
+		d.admit(modelGrant{v.id, after(v.terms.ForSeconds), tagMap(v.terms.Tags)})
 	case (err == nil || errors.Is(err, ErrIsIn)) && open && !isRepeated: // it may only say "in" if the device has these terms anyway
 		lasting := slices.ContainsFunc(d.grants, func(g modelGrant) bool { return g.until.IsZero() })
 		if !lasting || slices.ContainsFunc(v.terms.Tags, func(t admin.DeviceTag) bool { return d.tags()[t.ID] != t.Value }) {
@@ -294,8 +300,8 @@ func (w *modelWorld) signIn() {
 			grant.tags = map[uint32]uint32{roleTag: adminRole}
 		}
 		d.end("sign-in")
-		delete(d.hand, roleTag) // the rules of sign-in set this tag
-		d.known, d.owner, d.grants = true, p, append(d.grants, grant)
+		d.owner = p
+		d.admit(grant)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -40,10 +41,13 @@ func (a *Service) GiveDevice(ctx context.Context, q *admin.DeviceOwner) (*admin.
 		}
 		return nil
 	}
+	request, edit := &guard.Request{Way: guard.Command}, a.records.Edit
 	if q.DryRun {
-		return &given, a.records.Try(give)
+		edit = a.records.Preview
 	}
-	return &given, a.records.Edit(ctx, "give device", give)
+	err := edit(guard.With(ctx, request), "give device", give)
+	given.Warnings = strings.Join(admin.Warnings(request.Effects()), "\n")
+	return &given, err
 }
 
 // GiveDevices implements [netadmin.Holders].

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
@@ -242,6 +243,7 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	if q.Barred {
 		what = "blocked " + who.name
 	}
+	ctx = guard.By(ctx, guard.Revocation)
 	first := admin.WithStep(ctx, "change person: "+q.Detail())
 	err = a.records.Edit(first, what, change)
 	if attempt := admin.AttemptOf(ctx); attempt != nil {
@@ -316,7 +318,7 @@ func (a *Service) Run(ctx context.Context, isLeader func() bool) {
 // keepOut shuts out the devices of barred accounts, unless an operator has let them in again.
 func (a *Service) keepOut(ctx context.Context) error {
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: "the cluster", What: "block the restored devices of blocked people"})
-	return a.records.EditIfNeeded(ctx, "keep people out", func(tx *records.Tx) error {
+	return a.records.EditIfNeeded(guard.By(ctx, guard.Timer), "keep people out", func(tx *records.Tx) error {
 		for _, d := range devicesOfBarred(tx.State) {
 			shutOut(tx, d)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -90,7 +91,8 @@ func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error 
 	}
 	what := fmt.Sprintf("device %s let into network %s, from %s", who.Address, v.Network, who.From)
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: fsm.InvitationAuthor + v.ID(), What: what})
-	switch err := a.records.Edit(ctx, "redeem invitation "+v.ID(), func(tx *records.Tx) error { return a.use(tx, code, who) }); {
+	use := func(tx *records.Tx) error { return a.use(tx, code, who) }
+	switch err := a.letIn(ctx, guard.Invitation, "redeem invitation "+v.ID(), use); {
 	case err == nil:
 		a.Admitted.Add(1)
 	case !errors.Is(err, ErrIsIn):

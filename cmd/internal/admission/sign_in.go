@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/records"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
@@ -69,7 +70,7 @@ func (a *Service) SignIn(ctx context.Context, who *Person, id vl2.NetworkID, dev
 		return err
 	}
 	what := fmt.Sprintf("device %s signed in to network %s, from %s", device.Address, id, device.From)
-	err = a.records.Edit(admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: what}), "sign in", func(tx *records.Tx) error {
+	err = a.letIn(admin.WithAttempt(ctx, &admin.Attempt{By: who.Name, What: what}), guard.SignIn, "sign in", func(tx *records.Tx) error {
 		return a.signIn(tx, latest(tx, who), id, device)
 	})
 	switch {

@@ -15,11 +15,15 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Describe returns the networks, devices, records, settings and access rules that differ between two states, or nil if none does.
-func Describe(before, after *fsm.State) *admin.ChangeDetails {
+// Describe returns the networks, devices, records, settings and access rules that differ between two states, or nil if none does. delta
+// is that of the networks, or nil if it is not known yet.
+func Describe(before, after *fsm.State, delta *network.Delta) *admin.ChangeDetails {
 	d := &describer{before: before, after: after, list: newBoundedList(fsm.MaxAuditDetails)}
-	delta := new(network.Delta)
-	if before.Networks != after.Networks { // a delta takes time for each network, also if none has changed
+	switch {
+	case delta != nil:
+	case before.Networks == after.Networks: // a delta takes time for each network, also if none has changed
+		delta = new(network.Delta)
+	default:
 		delta = before.Networks.DeltaTo(after.Networks)
 	}
 	// Devices and access rules come in thousands. They are added last, so that they cannot take the room of a policy.

@@ -50,7 +50,7 @@ func describe(log *recordstest.Log, commands ...fsm.Command) *admin.ChangeDetail
 	for _, c := range commands {
 		log.Must(c)
 	}
-	return changes.Describe(before, log.View().State())
+	return changes.Describe(before, log.View().State(), nil)
 }
 
 func TestSummaries(t *testing.T) {

@@ -198,7 +198,7 @@ func (m *member) open(ctx context.Context, stderr io.Writer) error {
 	o := cluster.Options{
 		Platform: m.platform, Logger: m.log, Table: table.Options{HugePages: cfg.Peers.HugePages}, Ports: m.ports,
 		Name: cfg.Name, Address: cfg.Cluster.Address, Peers: splitList(cfg.Cluster.Peers),
-		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting, DescribeChange: changes.Describe,
+		Listen: m.sockets.Addrs(), Prober: m.prober, Waiting: m.notify.waiting, DescribeDelta: changes.Describe,
 		Places: cluster.LocatorOptions{
 			Position: cfg.Position, Overrides: cfg.Geo.Overrides, Database: cfg.Geo.Database, Shared: filepath.Join(cfg.DataDir, datadir.FileGeo),
 		},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/transport/admin"
@@ -137,6 +138,20 @@ func (e *Editor) EditIfNeeded(ctx context.Context, what string, decide func(*Tx)
 // Try returns why a transaction would fail now. It changes nothing.
 func (e *Editor) Try(decide func(*Tx) error) error {
 	_, err := e.commandsOf(decide)
+	return err
+}
+
+// Preview is [Editor.Try] for a transaction that changes devices: the guard of the log judges it, too.
+func (e *Editor) Preview(ctx context.Context, what string, decide func(*Tx) error) error {
+	commands, err := e.commandsOf(decide)
+	log, isGuarded := e.log.(guard.Guarded)
+	if err != nil || len(commands) == 0 || !isGuarded {
+		return err
+	}
+	_, err = log.Guard().Try(ctx, e.State(), commands, e.log.View().Clock().Now())
+	if _, explained := errors.AsType[*admin.Error](err); err != nil && !explained {
+		return admin.Refuse(what, err.Error(), "")
+	}
 	return err
 }
 

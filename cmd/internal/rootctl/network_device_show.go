@@ -3,6 +3,7 @@ package rootctl
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -72,6 +73,9 @@ func newDeviceGive(e *env) *cobra.Command {
 			}
 			q := &admin.DeviceOwner{Network: n.ID, Device: d.Address, Owner: admin.ParseOwner(args[2]), DryRun: dryRun}
 			given, err := e.rootd().GiveDevice(cmd.Context(), q)
+			if err == nil && given.Warnings != "" {
+				e.printWarnings(strings.Split(given.Warnings, "\n"))
+			}
 			if err != nil || dryRun {
 				return e.print(given, err, func() {
 					e.printf("%s would belong to %s.\nNothing was changed (--dry-run).\n", d.Address, cmp.Or(given.Owner, "nobody"))

@@ -84,6 +84,9 @@ func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.Ch
 	case err != nil:
 		return err
 	case !e.change.dryRun:
+		if p.Change != nil {
+			p.Change.Plan = preview.Plan
+		}
 		return e.confirmEffects(preview.Effects)
 	}
 	return e.endDryRun(preview, func() { show(preview) })

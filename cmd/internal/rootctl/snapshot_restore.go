@@ -25,6 +25,8 @@ type restoreOptions struct {
 	keys     keyOptions
 	networks []string
 	readmit  bool
+
+	forgotten bool
 }
 
 func newSnapshotRestore(e *env) *cobra.Command {
@@ -57,6 +59,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	outageFlag(c, &o.alone)
 	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the backup, by name or ID; may be repeated")
 	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the backup was saved")
+	c.Flags().BoolVar(&o.forgotten, "forgotten", false, "authorize devices again that were forgotten since; blocked ones stay blocked")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
@@ -116,7 +119,8 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		return err
 	}
 	if o.dryRun || !o.yes {
-		preview, err := e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Whole: true})
+		q := admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Forgotten: o.forgotten, Whole: true}
+		preview, err := e.sendNetworks(ctx, file, q)
 		if err != nil {
 			return err
 		}
@@ -138,7 +142,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		}
 	}
 	plan.Restoration, err = send(e, file, func(archive io.Reader) (*admin.Restoration, error) {
-		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit})
+		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit, Forgotten: o.forgotten})
 	})
 	if err != nil {
 		return err
@@ -210,7 +214,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 	if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
 		return err
 	}
-	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Force: o.force}
+	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Forgotten: o.forgotten, Force: o.force}
 	var err error
 	if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
 		return err
@@ -308,6 +312,7 @@ func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
 		e.printf("! the restore blocks %s that you authorized after the backup\n", plural(n, "device", "devices"))
 	}
 	if r.StayOut > 0 {
-		e.printf("! not authorized again: %s, blocked or forgotten since the backup; --readmit authorizes them\n", plural(r.StayOut, "device", "devices"))
+		e.printf("! not authorized again: %s, blocked or forgotten since the backup; --readmit authorizes them, "+
+			"and --forgotten only the forgotten ones\n", plural(r.StayOut, "device", "devices"))
 	}
 }

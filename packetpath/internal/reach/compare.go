@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -57,7 +58,9 @@ func Compare(before, after Version, devices iter.Seq2[*network.Device, *network.
 	c.addServices()
 	c.addHosts(gateways)
 	gains, losses := c.groups()
-	return Comparison{c.describe(gains, "can now reach"), c.describe(losses, "can no longer reach"), c.complete}
+	return Comparison{
+		c.describe(gains, "can now reach", math.MaxInt), c.describe(losses, "can no longer reach", namedPerChange), c.complete,
+	}
 }
 
 // judged is a version with what decides in it.
@@ -102,8 +105,8 @@ func (s *side) owner() string {
 type kind struct {
 	number    int
 	class     int
-	sides     [2]side  // before and after
-	names     []string // the first few
+	sides     [2]side // before and after
+	names     []string
 	count     int
 	first     vl1.Address   // 0: it is not a device
 	hosts     *netipx.IPSet // not nil: it has no names
@@ -143,7 +146,7 @@ func (c *comparison) add(k *kind) bool {
 	return true
 }
 
-// namedPerChange is how many devices a change names.
+// namedPerChange is how many devices a loss names. A gain names all.
 const namedPerChange = 4
 
 // addDevices returns the gateways among the devices, before and after.
@@ -174,9 +177,7 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 			kinds[key] = k
 		}
 		k.count++
-		if k.count <= namedPerChange {
-			k.names = append(k.names, cmp.Or(strings.TrimSpace(was.Name), was.Address.String()))
-		}
+		k.names = append(k.names, cmp.Or(strings.TrimSpace(was.Name), was.Address.String()))
 	}
 	return gateways
 }

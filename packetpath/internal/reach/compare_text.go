@@ -56,26 +56,26 @@ func merge(groups []*group) (merged []*group) {
 	return merged
 }
 
-func (c *comparison) describe(groups []*group, verb string) (all []Change) {
+func (c *comparison) describe(groups []*group, verb string, most int) (all []Change) {
 	for _, g := range merge(groups) {
 		change := Change{Device: g.senders[0].first}
 		for _, k := range g.senders {
 			change.Devices += k.count
 		}
-		whom := c.names(g.targets)
+		whom := c.names(g.targets, most)
 		others := slices.DeleteFunc(slices.Clone(g.targets), func(k *kind) bool { return slices.Contains(g.senders, k) })
 		if len(g.targets)-len(others) == len(g.senders) {
-			whom = append([]string{"each other"}, c.names(others)...)
+			whom = append([]string{"each other"}, c.names(others, most)...)
 		}
-		who := c.names(g.senders)
+		who := c.names(g.senders, most)
 		change.Text = fmt.Sprintf("%s %s %s%s", enumerate(who, len(who)), verb, enumerate(whom, len(whom)), g.ports)
 		all = append(all, change)
 	}
 	return all
 }
 
-// names returns the first few devices of some kinds, and then all services and ranges.
-func (c *comparison) names(kinds []*kind) []string {
+// names returns up to most devices of some kinds, and then all services and ranges.
+func (c *comparison) names(kinds []*kind, most int) []string {
 	var devices, machines []string
 	count, hosts := 0, map[string]*netipx.IPSetBuilder{}
 	for _, k := range kinds {
@@ -88,7 +88,7 @@ func (c *comparison) names(kinds []*kind) []string {
 		case k.first == 0:
 			machines = append(machines, k.names...)
 		default:
-			devices, count = append(devices, k.names...), count+k.count
+			devices, count = append(devices, k.names[:min(len(k.names), most)]...), count+k.count
 		}
 	}
 	for _, gateway := range slices.Sorted(maps.Keys(hosts)) {
@@ -102,8 +102,8 @@ func (c *comparison) names(kinds []*kind) []string {
 	switch {
 	case count == c.devices && count > namedPerChange:
 		devices = []string{fmt.Sprintf("all %d devices", count)}
-	case count > namedPerChange:
-		devices = append(devices[:namedPerChange-1], fmt.Sprintf("%d more devices", count-namedPerChange+1))
+	case count > most:
+		devices = append(devices[:most-1], fmt.Sprintf("%d more devices", count-most+1))
 	}
 	return append(devices, machines...)
 }
@@ -116,7 +116,7 @@ func (c *comparison) gainText(had, has policy.PortSet) *string {
 	case has.Contains(c.all):
 		return new(" on all ports")
 	default:
-		return new(" on " + portsText(gained))
+		return new(" on " + enumerate(gained.Texts(), 0))
 	}
 }
 

@@ -82,6 +82,7 @@ func TestPolicyOnRealClients(t *testing.T) {
 			c.Gateway, c.Exit, holdsWithin = previous.Gateway, previous.Exit, rightsHoldWithin
 		}
 		previous = c
+		dropIdleWords(c)
 		l.apply(seed, c)
 		// Owners and the policy change within a second, and clients read the tags of another one once a second. The receivers stay silent.
 		wait.For(t.Context(), holdsWithin)
@@ -291,6 +292,30 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 		if client.tap == nil {
 			client.tap = openFrameTap(l.T, client.Machine, has.PortDeviceName, l.id.MAC(client.address))
 		}
+	}
+}
+
+// dropIdleWords removes what rootd may refuse, because it does nothing: a port beside its whole protocol, and an exception for devices
+// after a list that has only names and values of one tag.
+func dropIdleWords(c *model.Case) {
+	meansAnyDevice := func(word string) bool {
+		return slices.Contains([]string{"everybody", "print", "scan", "crew"}, word) || strings.Contains(word, "@")
+	}
+	kept := func(list, except []string) []string {
+		isRange := func(word string) bool { return word == "lab" || strings.HasPrefix(word, "192.") }
+		if slices.ContainsFunc(list, meansAnyDevice) || slices.ContainsFunc(except, isRange) {
+			return except
+		}
+		return nil
+	}
+	for i := range c.Sentences {
+		s := &c.Sentences[i]
+		s.ExceptFrom, s.ExceptTo = kept(s.From, s.ExceptFrom), kept(s.To, s.ExceptTo)
+		all := slices.Clone(s.On)
+		s.On = slices.DeleteFunc(s.On, func(p model.Ports) bool {
+			isWhole := func(other model.Ports) bool { return other.Protocol == p.Protocol && other.First == 0 }
+			return p.First != 0 && slices.ContainsFunc(all, isWhole)
+		})
 	}
 }
 

@@ -1,0 +1,182 @@
+package netadmin
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// What was ended for safety stays ended, until a request names that very thing.
+
+func (r *review) hasBlockedOwner(d *network.Device) bool {
+	return r.holders != nil && d != nil && d.Owner != "" && r.holders.IsOwnerShutOut(r.After, d)
+}
+
+// keepOwnersBlocked keeps out the devices of blocked people. Only the role that blocks people can lift that for a device: by authorizing
+// it by name, by giving it away, or by forgetting it.
+func (r *review) keepOwnersBlocked() guard.Finding {
+	var a amendment
+	for _, d := range r.devices {
+		if d.admits() && !r.namesDevices() && r.hasBlockedOwner(d.is) {
+			if !r.comesBy(guard.Restore) {
+				return refuse(fmt.Sprintf("%s belongs to %s, who is blocked; nothing was changed", d.is.Label(), d.is.Owner),
+					"leave the device unauthorized, give it to somebody else, or first run rootctl person readmit "+d.is.Owner)
+			}
+			out := network.Device{Network: d.is.Network, Address: d.is.Address}
+			a.changes = append(a.changes, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceRefuse, To: out})
+			a.tell("stays-out", d.is, "stays out, because %s is blocked", d.is.Owner)
+			continue
+		}
+		if action := d.liftsBlockBy(); action != "" && !r.Rights.Includes(admin.ConsoleEverything) && r.hasBlockedOwner(d.was) {
+			action = fmt.Sprintf("%s device %s, whose owner is blocked,", action, d.was.Address)
+			return guard.Finding{Refusal: r.Rights.PermitRole(admin.ConsoleEverything, action)}
+		}
+	}
+	return a.finding()
+}
+
+// liftsBlockBy returns how a change ends the block of a device or its link to its owner, or "".
+func (d changedDevice) liftsBlockBy() string {
+	switch {
+	case d.was == nil || !d.was.Barred():
+		return ""
+	case d.is == nil:
+		return "forgetting"
+	case d.is.Authorized:
+		return "authorizing"
+	case d.is.Owner != d.was.Owner:
+		return "giving away"
+	}
+	return ""
+}
+
+// keepDevicesBlocked refuses to authorize a device that is shut out, unless the request names it or asks for such devices. An invitation
+// or a sign-in may follow an access that has ended by itself.
+func (r *review) keepDevicesBlocked() guard.Finding {
+	if r.namesDevices() || r.Request.Readmit {
+		return guard.Finding{}
+	}
+	var found []*network.Device
+	for _, d := range r.devices {
+		if d.admits() && d.was != nil && d.was.ShutOut() && (d.was.Barred() || !r.comesBy(guard.Invitation, guard.SignIn)) {
+			found = append(found, d.was)
+		}
+	}
+	if len(found) == 0 {
+		return guard.Finding{}
+	}
+	return refuse("nothing was changed, because these devices were blocked, or their access has ended: "+deviceList(found),
+		"leave them unauthorized, or authorize them again with --readmit")
+}
+
+// keepDecisionsOnRights keeps an invitation or a sign-in from replacing a tag that an operator has set, and from giving back a right that
+// an operator has revoked.
+func (r *review) keepDecisionsOnRights() guard.Finding {
+	var a amendment
+	for c, d := range r.devices {
+		if r.isByOperator() || r.comesBy(guard.Restore) || d.was == nil || !d.hasNewGrant() {
+			continue
+		}
+		next := withoutRevoked(withTagsByHand(d.was, d.is), r.widensIn(c))
+		if !reflect.DeepEqual(next.Grants, d.is.Grants) {
+			a.set(next, network.DeviceGrants)
+			a.tell("rights-by-hand", d.is, "keeps the tags and capabilities that an operator has chosen")
+		}
+	}
+	return a.finding()
+}
+
+// hasNewGrant reports whether the device has got a further reason for its access.
+func (d changedDevice) hasNewGrant() bool {
+	if d.is == nil || len(d.is.Grants) < 2 {
+		return false
+	}
+	newest := d.is.Grants[len(d.is.Grants)-1]
+	return d.was == nil || !slices.ContainsFunc(d.was.Reasons(), func(g network.Grant) bool {
+		return g.Kind == newest.Kind && g.From == newest.From && g.Since == newest.Since && g.Until == newest.Until
+	})
+}
+
+// withTagsByHand returns a device with the tags that an operator had set before a change.
+func withTagsByHand(was, is *network.Device) *network.Device {
+	mayBeGranted := was.Unrecorded() && was.AuthorizedAt != 0 && (was.Passing() || was.Owner != "") // as below [network.GrantsLevel]
+	byHand := slices.DeleteFunc(slices.Clone(was.Reasons()[0].Tags), func(t vl2.Tag) bool { return !slices.Contains(was.Tags, t) })
+	if mayBeGranted || !slices.ContainsFunc(byHand, func(t vl2.Tag) bool { return !isOnlyByHand(is, t) }) {
+		return is
+	}
+	grants := is.Reasons()
+	for i := range grants {
+		grants[i].Tags = absent(byHand, grants[i].Tags, func(a, b vl2.Tag) bool { return a.ID == b.ID })
+	}
+	grants[0].Tags = append(grants[0].Tags, byHand...)
+	return is.WithGrants(grants)
+}
+
+// isOnlyByHand reports whether a device has a tag by hand, and no grant has another value for it.
+func isOnlyByHand(d *network.Device, t vl2.Tag) bool {
+	replaces := func(other vl2.Tag) bool { return other.ID == t.ID && other != t }
+	return slices.Contains(d.Grants[0].Tags, t) && !slices.ContainsFunc(grantedTags(d), replaces)
+}
+
+// withoutRevoked returns a device whose grants lack what an operator has revoked. A tag that only limits the device is not a right.
+func withoutRevoked(d *network.Device, widens reach.WidensFunc) *network.Device {
+	if d.Ended == nil {
+		return d
+	}
+	isRevoked := func(t vl2.Tag) bool {
+		if !slices.Contains(d.Ended.Tags, t) {
+			return false
+		}
+		with := reach.WithValueOf(d, &network.Device{Tags: []vl2.Tag{t}}, t.ID)
+		without := reach.WithValueOf(d, new(network.Device), t.ID)
+		return !widens(with, without) || widens(without, with)
+	}
+	grants := d.Reasons()
+	for i := range grants[1:] {
+		g := &grants[1+i]
+		if slices.ContainsFunc(g.Tags, isRevoked) {
+			g.Tags = slices.DeleteFunc(slices.Clone(g.Tags), isRevoked)
+		}
+		if kept := absent(d.Ended.Capabilities, g.Capabilities, equal); len(kept) < len(g.Capabilities) {
+			g.Capabilities = kept
+		}
+		g.Bridge = g.Bridge && !d.Ended.Bridge
+	}
+	return d.WithGrants(grants)
+}
+
+// tellLiftedBlocks names each device whose block ends, unless the request has said just that.
+func (r *review) tellLiftedBlocks() guard.Finding {
+	var readmitted, ofBlocked, forgotten, endless []*network.Device
+	for _, d := range r.devices {
+		switch {
+		case d.was == nil || !d.was.ShutOut():
+		case d.is == nil && d.was.Barred() && !r.namesDevices():
+			forgotten = append(forgotten, d.was)
+		case !d.admits():
+		case r.hasBlockedOwner(d.is):
+			ofBlocked = append(ofBlocked, d.is)
+		case !r.namesDevices():
+			readmitted = append(readmitted, d.is)
+		case d.was.Lapsed && d.is.Until == 0:
+			endless = append(endless, d.is)
+		}
+	}
+	notes := slices.Concat(
+		aboutDevices("block-forgotten", "blocked earlier, and forgotten now, so that an invitation or a sign-in can let them in", forgotten),
+		aboutDevices("access-without-end", "their access had ended, and now has no end", endless),
+	)
+	for i := range notes {
+		notes[i].Minor = true
+	}
+	return guard.Finding{Effects: slices.Concat(
+		aboutDevices("readmitted", "blocked earlier, and authorized again", readmitted),
+		aboutDevices("readmitted", "authorized although their owners are blocked", ofBlocked), notes,
+	)}
+}

@@ -1,0 +1,162 @@
+package netadmin
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// Every gain is named in the answer to whoever has caused it. These checks are about the devices that stay: the answer itself names those
+// that are let in.
+
+// staying yields the devices that have access before and after the change.
+func (r *review) staying(c *changedNetwork) func(yield func(was, is *network.Device) bool) {
+	return func(yield func(was, is *network.Device) bool) {
+		for d := range r.after.Devices(c.id) {
+			if was, known := r.before.Device(c.id, d.Address); known && was.Authorized && d.Authorized && !yield(was, d) {
+				return
+			}
+		}
+	}
+}
+
+func versionOf(n *network.Entry) reach.Version {
+	describe := func(d *network.Device) *admin.Device { return new(describeLoggedDevice(n, d)) }
+	return reach.Version{Stored: n.Network, Network: describeLogged(n.Network), Describe: describe}
+}
+
+// tellReach names who gains and who loses whom. It reads all devices only if the change concerns the policy.
+func (r *review) tellReach() guard.Finding {
+	var l effectList
+	for _, c := range r.networks {
+		if !c.stays() || (c.old.Policy == "" && c.n.Policy == "") {
+			continue
+		}
+		movesRights := func(d changedDevice) bool { return d.staysIn() && reach.ChangesRights(c.n.Network, d.was, d.is) }
+		if !c.differsIn(PolicyMeaning) && !slices.ContainsFunc(c.devices, movesRights) {
+			continue
+		}
+		found := reach.Compare(versionOf(c.old), versionOf(c.n), r.staying(c))
+		l.addChanges("reach-gained", found.Gains)
+		const most = 8
+		l.addChanges("reach-lost", found.Losses[:min(len(found.Losses), most)])
+		if more := len(found.Losses) - most; more > 0 {
+			l.addf("reach-lost", "", "there are %d more such losses", more)
+		}
+		if !found.Complete {
+			const text = "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too"
+			l.addf("reach-gained", "", text)
+		}
+	}
+	return guard.Finding{Effects: l.all}
+}
+
+func (l *effectList) addChanges(kind string, changes []reach.Change) {
+	for _, c := range changes {
+		l.add(admin.Effect{Kind: kind, Text: c.Text, Device: c.Device, Devices: c.Devices})
+	}
+}
+
+// differsIn reports whether one of some settings differs in a network that stays.
+func (c *changedNetwork) differsIn(fields network.Fields) bool {
+	return c.old.Network != c.n.Network && c.old.BasisOf(fields) != c.n.BasisOf(fields)
+}
+
+// routing are the settings that decide which routes a device gets.
+const routing = network.NetworkRoutes | network.NetworkGatewayRoutes | network.NetworkTags | network.NetworkPolicy
+
+// tellRoutes names the devices that take another way to a range, unless the author has set just that route for all devices.
+func (r *review) tellRoutes() (f guard.Finding) {
+	for _, c := range r.networks {
+		if !c.stays() {
+			continue
+		}
+		for _, target := range r.uncertainTargets(c) {
+			f.Effects = append(f.Effects, r.otherWays(c, target)...)
+		}
+	}
+	return f
+}
+
+// uncertainTargets returns the ranges whose way may change without the author having said so.
+func (r *review) uncertainTargets(c *changedNetwork) (targets []netip.Prefix) {
+	isRestore := r.comesBy(guard.Restore)
+	for _, n := range []*network.Entry{c.old, c.n} {
+		for i := range n.GatewayRoutes {
+			route := &n.GatewayRoutes[i]
+			if isRestore || (len(route.For) > 0 && c.old.HasGatewayRoute(route.Target) && c.n.HasGatewayRoute(route.Target)) {
+				targets = append(targets, route.Target)
+			}
+		}
+		for _, route := range n.Routes {
+			if !route.Via.IsValid() {
+				continue
+			}
+			was, _ := r.before.Holder(c.id, route.Via)
+			if is, _ := r.after.Holder(c.id, route.Via); isRestore || was != is {
+				targets = append(targets, route.Target)
+			}
+		}
+	}
+	slices.SortFunc(targets, netip.Prefix.Compare)
+	return slices.Compact(targets)
+}
+
+// otherWays returns an effect for each new way to a range. It reads all devices only if the change concerns the routes.
+func (r *review) otherWays(c *changedNetwork, target netip.Prefix) (effects []admin.Effect) {
+	byWay := map[string][]*network.Device{}
+	compare := func(was, is *network.Device) {
+		had, has := gatewaysTo(r.before, c.old.Network, was, target), gatewaysTo(r.after, c.n.Network, is, target)
+		if !slices.Equal(had, has) && (len(has) > 0 || c.n.HasGatewayRoute(target)) { // other effects tell of a route that is gone
+			label := func(a vl1.Address) string { return r.after.DeviceOrEmpty(c.id, a).Label() }
+			way := strings.Join(each(has, label), " or ")
+			byWay[way] = append(byWay[way], is)
+		}
+	}
+	if c.differsIn(routing) || hasRouteVia(c.n.Network, target) {
+		for was, is := range r.staying(c) {
+			compare(was, is)
+		}
+	} else {
+		for _, d := range c.devices {
+			if d.staysIn() {
+				compare(d.was, d.is)
+			}
+		}
+	}
+	for _, way := range slices.Sorted(maps.Keys(byWay)) {
+		kind, text := "route-gained", fmt.Sprintf("these now reach %s through %s", target, way)
+		if way == "" {
+			kind, text = "route-left", fmt.Sprintf("these no longer get the route to %s, and use their own way", target)
+		}
+		effects = append(effects, aboutDevices(kind, text, byWay[way])...)
+	}
+	return effects
+}
+
+// gatewaysTo returns the devices through which a device reaches a range, in the order in which package gateway chooses.
+func gatewaysTo(set *network.Set, n *network.Network, d *network.Device, target netip.Prefix) (gateways []vl1.Address) {
+	for _, route := range n.Routes {
+		if holder, held := set.Holder(n.ID, route.Via); held && route.Via.IsValid() && route.Target == target {
+			return absent([]vl1.Address{d.Address}, []vl1.Address{holder}, equal)
+		}
+	}
+	for i := range n.GatewayRoutes {
+		switch route := &n.GatewayRoutes[i]; {
+		case route.Target != target || route.HasGateway(d.Address):
+		case reach.MeansAny(n, route.For, d):
+			return route.Gateways()
+		case len(route.For) == 0 && gateways == nil:
+			gateways = route.Gateways()
+		}
+	}
+	return gateways
+}

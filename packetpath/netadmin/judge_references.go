@@ -1,0 +1,245 @@
+package netadmin
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2/policy"
+)
+
+// A reference keeps its meaning: it follows a rename, and what it names is not given to another device.
+
+// routeNames reports whether a route has the name of a device among its words.
+func routeNames(n *network.Network, name string) bool {
+	return slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool {
+		return slices.ContainsFunc(r.Words(), func(word string) bool { return isNameOf(n, word, name) })
+	})
+}
+
+func isNameOf(n *network.Network, word, name string) bool {
+	w, err := reach.Word(n, word)
+	return err == nil && w.Kind == policy.Named && w.Name == policy.Fold(name)
+}
+
+// refersToName reports whether the policy or a route has the name of a device.
+func refersToName(n *network.Network, name string) bool {
+	if name == "" {
+		return false
+	}
+	if p, _ := reach.Policy(n); p != nil { // one with a mistake names nothing
+		folded := policy.Fold(name)
+		for m := range p.Mentions {
+			if m.Kind == policy.Named && m.Name == folded {
+				return true
+			}
+		}
+	}
+	return routeNames(n, name)
+}
+
+// hasOtherName reports whether a device has come, has gone, or is called otherwise.
+func (d changedDevice) hasOtherName() bool {
+	return d.was == nil || d.is == nil || (d.was.Name != d.is.Name && policy.Fold(d.was.Name) != policy.Fold(d.is.Name))
+}
+
+// called returns the devices that have a name after the change. The first call reads all devices of the network.
+func (r *review) called(c *changedNetwork, name string) []*network.Device {
+	if c.census == nil {
+		c.census = takeCensus(r.after, c.n)
+	}
+	return c.census.named[policy.Fold(name)]
+}
+
+// refuseTakenNames refuses to give a second device a name that the policy or a route has for another one. An author who
+// writes the policy in the same change means all devices with that name.
+func (r *review) refuseTakenNames() guard.Finding {
+	for c, d := range r.devices {
+		if r.comesBy(guard.Restore) || c.old == nil || d.is == nil || !d.hasOtherName() || !refersToName(c.n.Network, d.is.Name) {
+			continue
+		}
+		if r.networkFields(c.id)&network.NetworkPolicy != 0 {
+			continue
+		}
+		for _, other := range r.called(c, d.is.Name) {
+			was := r.before.DeviceOrEmpty(c.id, other.Address)
+			if other != d.is && other.Authorized && policy.Fold(was.Name) == policy.Fold(d.is.Name) {
+				why := fmt.Sprintf("the policy or a route has the name %s, which means %s", d.is.Name, other.Label())
+				return refuse(why, "choose another name, or first block or forget that device; for several devices, use a tag")
+			}
+		}
+	}
+	return guard.Finding{}
+}
+
+// followRenames puts the new name of a device into the policy, the tests and the routes. If the same change gives the old name to another
+// device, that is a replacement, and they stay.
+func (r *review) followRenames() (f guard.Finding) {
+	for _, c := range r.networks {
+		if !c.stays() || !r.isByOperator() {
+			continue
+		}
+		next := c.n.Network
+		for _, d := range c.devices {
+			isRenamed := d.was != nil && d.is != nil && d.hasOtherName()
+			if !isRenamed || !refersToName(next, d.was.Name) || len(r.called(c, d.was.Name)) > 0 {
+				continue
+			}
+			if r.comesBy(guard.File) { // the network must be as the file says
+				if routeNames(next, d.was.Name) {
+					return refuse(fmt.Sprintf("%s gets another name, but a route still has the old one", d.was.Label()),
+						"write the new name in the route, too")
+				}
+				continue
+			}
+			renamed, word := withNewName(next, d, len(r.called(c, d.is.Name)) == 1)
+			if renamed.BasisOf(referring) != next.BasisOf(referring) {
+				text := fmt.Sprintf("the policy and the routes follow the new name: they now have %s in place of %s", word, d.was.Name)
+				f.Effects = append(f.Effects, admin.Effect{Kind: "name-followed", Text: text, Device: d.is.Address, Devices: 1, Minor: true})
+				next = renamed
+			}
+		}
+		if next != c.n.Network {
+			f.Amendment = append(f.Amendment, referenceChange(c.n.Network, next))
+		}
+	}
+	return f
+}
+
+// referring are the settings that can have the name of a device.
+const referring = network.NetworkPolicy | network.NetworkTests | network.NetworkGatewayRoutes
+
+// referenceChange sets only what differs, because each field has its feature level.
+func referenceChange(n, next *network.Network) fsm.Command {
+	change := network.Change{Set: network.NetworkRevision, To: *next}
+	for _, field := range []network.Fields{network.NetworkPolicy, network.NetworkTests, network.NetworkGatewayRoutes} {
+		if n.BasisOf(field) != next.BasisOf(field) {
+			change.Set |= field
+		}
+	}
+	return &fsm.Network{Change: change}
+}
+
+// withNewName returns a network in which a word for a device takes the place of its old name. That word is the new name if it means this
+// device alone, and otherwise its address.
+func withNewName(n *network.Network, d changedDevice, isUnique bool) (next *network.Network, word string) {
+	if isUnique && d.is.Name != "" && isNameOf(n, d.is.Name, d.is.Name) {
+		for _, inPolicy := range []string{d.is.Name, `"` + d.is.Name + `"`} {
+			if next := withWords(n, d.was.Name, inPolicy, d.is.Name); meansTheSame(n, next, d) {
+				return next, d.is.Name
+			}
+		}
+	}
+	address := d.is.Address.String()
+	return withWords(n, d.was.Name, address, address), address
+}
+
+// withWords returns a network with other words in place of the name of a device.
+func withWords(n *network.Network, name, inPolicy, inRoutes string) *network.Network {
+	next := *n
+	if p, err := reach.Policy(n); p != nil && err == nil {
+		next.Policy, next.Tests = p.Renamed(n.Policy, name, inPolicy), p.RenamedTests(n.Tests, name, inPolicy)
+	}
+	replace := func(word string) string {
+		if isNameOf(n, word, name) {
+			return inRoutes
+		}
+		return word
+	}
+	next.GatewayRoutes = each(n.GatewayRoutes, func(r network.GatewayRoute) network.GatewayRoute {
+		r.For, r.Inside, r.Outside = each(r.For, replace), each(r.Inside, replace), each(r.Outside, replace)
+		return r
+	})
+	return &next
+}
+
+// meansTheSame reports whether each word of a policy is the same in the next one, or is the new name of a device in place of its old one.
+// A name can have a keyword or a comma in it.
+func meansTheSame(n, next *network.Network, d changedDevice) bool {
+	if n.Policy == next.Policy {
+		return true
+	}
+	was, _ := reach.Policy(n) // withWords has read it
+	is, err := reach.Policy(next)
+	return err == nil && slices.EqualFunc(slices.Collect(was.Mentions), slices.Collect(is.Mentions), func(a, b *policy.Mention) bool {
+		if a.Kind == policy.Named && a.Name == policy.Fold(d.was.Name) {
+			return b.Kind == policy.Named && b.Name == policy.Fold(d.is.Name)
+		}
+		return a.Text == b.Text
+	})
+}
+
+// spareAddresses keeps the pools from giving out an address that a route, a DNS setting or a record has. From [network.EndedLevel] on, the
+// log does that itself.
+func (r *review) spareAddresses() guard.Finding {
+	var a amendment
+	var named map[vl1.Address][]netip.Addr
+	chosen := map[netip.Addr]bool{}
+	for c, d := range r.devices {
+		if d.is == nil || r.comesBy(guard.Restore) {
+			continue
+		}
+		for _, ip := range d.newAddresses() {
+			if !c.n.RefersTo(ip) {
+				continue
+			}
+			if named == nil {
+				named = r.namedAddresses()
+			}
+			if slices.Contains(named[d.is.Address], ip) {
+				continue
+			}
+			other := r.after.NextAddress(c.n.Network, d.is.Address, ip.Is4())
+			if !other.IsValid() {
+				return guard.Finding{Refusal: fmt.Errorf("%s: %w", d.is.Label(), ErrNoAddress)}
+			}
+			if !chosen[other] { // otherwise the next round finds another one
+				chosen[other] = true
+				next := *d.is
+				next.Addresses = slices.Clone(next.Addresses)
+				next.Addresses[slices.Index(next.Addresses, ip)] = other
+				a.set(&next, network.DeviceAddresses)
+			}
+			break
+		}
+	}
+	return a.finding()
+}
+
+func (d changedDevice) newAddresses() []netip.Addr {
+	if d.was == nil {
+		return d.is.Addresses
+	}
+	return absent(d.was.Addresses, d.is.Addresses, equal)
+}
+
+// namedAddresses returns the IP addresses that the author has set, by their devices.
+func (r *review) namedAddresses() map[vl1.Address][]netip.Addr {
+	named := map[vl1.Address][]netip.Addr{}
+	for _, command := range r.Commands {
+		devices, _ := command.(fsm.Devices)
+		for i := range devices.DeviceChanges {
+			if c := &devices.DeviceChanges[i]; c.Set&network.DeviceAddresses != 0 {
+				named[c.To.Address] = append(named[c.To.Address], c.To.Addresses...)
+			}
+		}
+	}
+	return named
+}
+
+// tellLostReferences names the words of routes whose device has gone.
+func (r *review) tellLostReferences() (f guard.Finding) {
+	for c, d := range r.devices {
+		if d.was != nil && d.was.Name != "" && d.hasOtherName() && routeNames(c.n.Network, d.was.Name) && len(r.called(c, d.was.Name)) == 0 {
+			text := fmt.Sprintf("a route still has the name %s, and no device is called so any more", d.was.Name)
+			f.Effects = append(f.Effects, admin.Effect{Kind: "route-audience", Subject: d.was.Name, Text: text, Device: d.was.Address})
+		}
+	}
+	return f
+}

@@ -1,0 +1,94 @@
+package netadmin
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// Time and chance give no access. The pools and self-chosen names are in judge_references.go.
+
+// widensIn returns the comparison of two states of a device, in a network as it is after the change. Rules have no sentences, so they are
+// tried with the other devices, once for each pair of tags.
+func (r *review) widensIn(c *changedNetwork) reach.WidensFunc {
+	hasOwnRules := c.n.Policy == "" && (len(c.n.Capabilities) > 0 || !bytes.Equal(c.n.Rules, vl2.AppendRules(nil, vl2.DefaultRules())))
+	return func(was, is *network.Device) bool {
+		if widens := reach.Widens(c.n.Network, was, is); widens || !hasOwnRules {
+			return widens
+		}
+		key := fmt.Sprint(c.id, was.Tags, was.Capabilities, is.Tags, is.Capabilities)
+		if _, known := r.tried[key]; !known {
+			if r.tried == nil {
+				r.tried = map[string]bool{}
+			}
+			r.tried[key] = gainsByRules(r.after, c.n, was, is)
+		}
+		return r.tried[key]
+	}
+}
+
+func gainsByRules(set *network.Set, n *network.Entry, was, is *network.Device) bool {
+	devices := func(yield func(was, is *network.Device) bool) {
+		if !yield(was, is) {
+			return
+		}
+		for d := range set.Devices(n.ID) {
+			if d.Authorized && d.Address != is.Address && !yield(d, d) {
+				return
+			}
+		}
+	}
+	return len(reach.Compare(versionOf(n), versionOf(n), devices).Gains) > 0
+}
+
+// extendLimitingTags makes the tags that limit a device last as long as the access that an operator gives it. That includes those that
+// have ended with its last access.
+func (r *review) extendLimitingTags() guard.Finding {
+	var a amendment
+	for c, d := range r.devices {
+		if !r.isByOperator() || d.was == nil || !d.hasNewGrant() {
+			continue
+		}
+		limited := d.is
+		if d.was.Ended != nil {
+			lost := absent(d.is.Tags, d.was.Ended.LastTags, func(a, b vl2.Tag) bool { return a.ID == b.ID })
+			limited = new(*d.is)
+			limited.Tags = slices.Concat(d.is.Tags, lost)
+		}
+		atLast := d.is.WithGrants(slices.DeleteFunc(d.is.Reasons(), func(g network.Grant) bool {
+			return g.Until != d.is.Until && g.Until != 0
+		}))
+		next, widens := d.is, r.widensIn(c)
+		var kept []vl2.Tag
+		for _, t := range limited.Tags {
+			if !slices.Contains(atLast.Tags, t) && widens(limited, reach.WithValueOf(limited, atLast, t.ID)) {
+				next, kept = reach.WithLastingTag(next, t), append(kept, t)
+			}
+		}
+		if len(kept) > 0 {
+			a.set(next, network.DeviceGrants)
+			const text = "keeps the tag %s for as long as its access, because it would reach more without it"
+			a.tell("tag-kept", d.is, text, c.n.TagsText(kept))
+		}
+	}
+	return a.finding()
+}
+
+// endWithoutGain keeps the end of a grant from widening the access that other grants give.
+func (r *review) endWithoutGain() guard.Finding {
+	var a amendment
+	for c, d := range r.devices {
+		if r.isByOperator() || r.comesBy(guard.Restore) || !d.staysIn() || d.hasNewGrant() {
+			continue
+		}
+		if next := reach.WithoutGain(d.was, d.is, r.widensIn(c)); next != d.is {
+			a.set(next, network.DeviceGrants)
+		}
+	}
+	return a.finding()
+}
