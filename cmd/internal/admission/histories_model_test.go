@@ -1,0 +1,285 @@
+package admission
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// The model knows who reaches whom, through which gateway, and what was ended. It reads the policy by itself, and so shares no code with
+// the rules that it checks.
+
+// fact is one right: a device reaches another on a port, or a range through another.
+type fact struct {
+	from, to vl1.Address
+	port     string
+	isRoute  bool
+}
+
+// observation is the network after a step.
+type observation struct {
+	set     *network.Set
+	n       *network.Entry
+	devices map[vl1.Address]*network.Device
+	roles   map[vl1.Address]string
+	facts   map[fact]bool
+}
+
+func (o *observation) isIn(a vl1.Address) bool { return o.devices[a] != nil && o.devices[a].Authorized }
+
+func (o *observation) String() string {
+	text := fmt.Sprintf("%q %v", o.n.Policy, o.n.GatewayRoutes)
+	for _, a := range slices.Sorted(maps.Keys(o.devices)) {
+		d := o.devices[a]
+		text += fmt.Sprintf("\n  %s in=%v barred=%v role=%s owner=%s %v %v", d.Label(), d.Authorized, d.Barred(), o.roles[a], d.Owner,
+			d.Addresses, d.Grants)
+	}
+	return text
+}
+
+func (h *history) observe() *observation {
+	o := &observation{
+		set: h.state().Networks, devices: map[vl1.Address]*network.Device{}, roles: map[vl1.Address]string{}, facts: map[fact]bool{},
+	}
+	o.n, _ = o.set.Network(h.id)
+	var in []*network.Device
+	for d := range o.set.Devices(h.id) {
+		o.devices[d.Address], o.roles[d.Address] = d, strings.TrimPrefix(o.n.TagsText(d.Tags), "role=")
+		if d.Authorized {
+			in = append(in, d)
+		}
+	}
+	for line := range strings.Lines(o.n.Policy) {
+		o.addSentence(strings.Fields(line), in)
+	}
+	holder, isHeld := o.set.Holder(h.id, routerIP)
+	for _, d := range in {
+		if isHeld && holder != d.Address {
+			o.facts[fact{d.Address, holder, lan.String(), true}] = true
+		}
+		for _, r := range o.n.GatewayRoutes {
+			if slices.ContainsFunc(r.For, func(word string) bool { return o.means(word, d) }) && r.Through[0] != d.Address {
+				o.facts[fact{d.Address, r.Through[0], r.Target.String(), true}] = true
+			}
+		}
+	}
+	return o
+}
+
+// addSentence reads "WHO [except WHO] reaches WHOM on PORT".
+func (o *observation) addSentence(words []string, in []*network.Device) {
+	verb := slices.Index(words, "reaches")
+	if verb < 0 {
+		return
+	}
+	for _, from := range in {
+		if !o.means(words[0], from) || (verb > 1 && o.means(words[2], from)) {
+			continue
+		}
+		for _, to := range in {
+			if to != from && o.means(words[verb+1], to) {
+				o.facts[fact{from: from.Address, to: to.Address, port: words[len(words)-1]}] = true
+			}
+		}
+	}
+}
+
+func (o *observation) means(word string, d *network.Device) bool {
+	return slices.Contains([]string{"everybody", d.Name, d.Address.String(), d.Owner, o.roles[d.Address]}, word)
+}
+
+func (o *observation) refersTo(name string) bool {
+	inRoute := func(r network.GatewayRoute) bool { return slices.Contains(r.For, name) }
+	return slices.Contains(strings.Fields(o.n.Policy), name) || slices.ContainsFunc(o.n.GatewayRoutes, inRoute)
+}
+
+// endings are what operators have ended or decided.
+type endings struct {
+	blocked map[vl1.Address]bool
+	people  map[string]bool
+	byHand  map[vl1.Address]string // the role that an operator has set
+	revoked map[vl1.Address]bool   // an operator has taken the role admin, which a grant had given
+}
+
+func newEndings() endings {
+	return endings{map[vl1.Address]bool{}, map[string]bool{}, map[vl1.Address]string{}, map[vl1.Address]bool{}}
+}
+
+// step is what was asked for, and the answer.
+type step struct {
+	way  guard.Way
+	what string
+	err  error
+
+	device  vl1.Address // that the request names; 0: none
+	readmit bool        // the request asks for blocked devices
+	limited bool        // its author has only the role networks
+	renames bool        // it asks for nothing but another name
+	routes  bool        // it sets the address of the router
+	isStale bool        // it was made for an earlier revision of the network
+
+	admitted []vl1.Address // the devices that the answer shows as let in
+	told     []string      // its warnings
+	noAnswer bool          // the way has no place for warnings
+}
+
+// judge returns the first rule that a step has broken.
+func (h *history) judge(s *step, before, now *observation) error {
+	if s.err != nil && before.set != now.set {
+		return errors.New("a refused step has changed the network")
+	}
+	if i := slices.IndexFunc(h.ways, func(way guard.Way) bool { return way != s.way }); i >= 0 {
+		return fmt.Errorf("a change has come by the way %q", h.ways[i])
+	}
+	if s.isStale && s.err == nil {
+		return errors.New("a stale page was saved")
+	}
+	for n := range now.set.Networks() {
+		if strings.Contains(n.Policy, idleSentence) {
+			return errors.New("a policy with an exception that does nothing was saved")
+		}
+	}
+	for _, a := range slices.Sorted(maps.Keys(now.devices)) {
+		if err := cmp.Or(h.judgeAdmission(s, a, before, now), h.judgeRole(s, a, before, now), judgeReferences(s, a, before, now)); err != nil {
+			return fmt.Errorf("device %s: %w", a, err)
+		}
+	}
+	for _, a := range slices.Sorted(maps.Keys(before.devices)) {
+		if err := h.followEndings(s, a, before, now); err != nil {
+			return fmt.Errorf("device %s: %w", a, err)
+		}
+	}
+	return judgeFacts(s, before, now)
+}
+
+func (s *step) isByName() bool { return s.way == guard.Command || s.way == guard.FrontEnd }
+
+func (h *history) judgeAdmission(s *step, a vl1.Address, before, now *observation) error {
+	if before.isIn(a) || !now.isIn(a) {
+		return nil
+	}
+	isNamed := s.isByName() && s.device == a
+	switch d := now.devices[a]; {
+	case !slices.Contains(s.admitted, a):
+		return errors.New("it is let in, and the answer does not say so")
+	case h.ended.people[d.Owner] && (!isNamed || s.limited):
+		return errors.New("it is let in, although its owner is blocked")
+	case h.ended.blocked[a] && !isNamed && !s.readmit:
+		return errors.New("it is let in, although it is blocked")
+	case h.ended.blocked[a] && !isNamed && !s.tells("blocked earlier", a.String()):
+		return errors.New("its block is lifted without a word")
+	case len(d.Addresses) > 0, s.way == guard.Restore, s.way == guard.FrontEnd: // the status lists these
+	case !s.tells("no IPv4 address"):
+		return errors.New("it is let in without an address, and without a word")
+	}
+	return nil
+}
+
+func (h *history) judgeRole(s *step, a vl1.Address, before, now *observation) error {
+	if s.way != guard.Invitation && s.way != guard.SignIn && s.way != guard.Timer && s.way != guard.Revocation {
+		isExtended := s.isByName() && s.device == a && strings.HasPrefix(s.what, "authorize")
+		if isExtended && before.roles[a] == "guest" && now.roles[a] != "guest" {
+			return errors.New("it is no guest any more, because it was authorized")
+		}
+		return nil
+	}
+	if role, isSet := h.ended.byHand[a]; isSet && now.roles[a] != role {
+		return fmt.Errorf("an operator has made it %s, and now it is %q", role, now.roles[a])
+	}
+	if h.ended.revoked[a] && before.roles[a] != "admin" && now.roles[a] == "admin" && h.level >= network.EndedLevel {
+		return errors.New("its revoked role is back")
+	}
+	return nil
+}
+
+func judgeReferences(s *step, a vl1.Address, before, now *observation) error {
+	was, is := cmp.Or(before.devices[a], new(network.Device)), now.devices[a]
+	isFromEarlier := s.way == guard.Restore || s.way == guard.File
+	if slices.Contains(is.Addresses, routerIP) && !slices.Contains(was.Addresses, routerIP) && !s.routes && !isFromEarlier {
+		return errors.New("it has got the address of the router by chance")
+	}
+	if is.Name == was.Name || !before.refersTo(is.Name) || s.way == guard.Restore {
+		return nil
+	}
+	if s.way == guard.Invitation || s.way == guard.SignIn {
+		return fmt.Errorf("it has given itself the name %s", is.Name)
+	}
+	for other, d := range before.devices {
+		if before.n.Policy == now.n.Policy && d.Name == is.Name && now.isIn(other) && now.devices[other].Name == is.Name {
+			return fmt.Errorf("it shares the name %s with %s", is.Name, other)
+		}
+	}
+	return nil
+}
+
+// followEndings forgets the endings that a step has lifted on purpose.
+func (h *history) followEndings(s *step, a vl1.Address, before, now *observation) error {
+	was, is := before.devices[a], now.devices[a]
+	isGivenAway := is != nil && is.Owner != was.Owner && was.Owner != ""
+	if s.limited && h.ended.blocked[a] && h.ended.people[was.Owner] && (is == nil || isGivenAway) {
+		return errors.New("the role networks has taken it from its blocked owner")
+	}
+	if is == nil || is.Authorized || isGivenAway {
+		delete(h.ended.blocked, a)
+	}
+	mayWriteTags := s.way == guard.File || s.way == guard.Table || s.way == guard.Restore || s.way == guard.FrontEnd
+	if is == nil || (mayWriteTags && was != is) {
+		delete(h.ended.byHand, a)
+	}
+	if is == nil || now.roles[a] == "admin" || (mayWriteTags && was != is) {
+		delete(h.ended.revoked, a)
+	}
+	return nil
+}
+
+// judgeFacts checks the gains and the losses of the devices that stay.
+func judgeFacts(s *step, before, now *observation) error {
+	stays := func(a vl1.Address) bool { return before.isIn(a) && now.isIn(a) }
+	keepsFacts := s.renames && s.err == nil && stays(s.device) && !before.refersTo(now.devices[s.device].Name)
+	for a, d := range before.devices { // a name that several devices have stays with the others
+		keepsFacts = keepsFacts && (a == s.device || d.Name != before.devices[s.device].Name)
+	}
+	if keepsFacts && !maps.Equal(before.facts, now.facts) {
+		return errors.New("a new name has changed who reaches whom")
+	}
+	for f := range now.facts {
+		if before.facts[f] || !stays(f.from) || !stays(f.to) {
+			continue
+		}
+		isOwnTerms := (s.way == guard.Invitation || s.way == guard.SignIn) && slices.Contains([]vl1.Address{f.from, f.to}, s.device)
+		if !(isOwnTerms && s.err == nil) && !s.noAnswer && !s.tellsOf(f, before) {
+			return fmt.Errorf("%s now reaches %s (%s), and nobody was told", f.from, f.to, f.port)
+		}
+	}
+	return nil
+}
+
+// tells reports whether one warning has all of some parts.
+func (s *step) tells(parts ...string) bool {
+	return slices.ContainsFunc(s.told, func(text string) bool {
+		return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(text, part) })
+	})
+}
+
+func (s *step) tellsOf(f fact, before *observation) bool {
+	if f.isRoute {
+		return s.tells("now reach "+f.port, f.from.String(), f.to.String())
+	}
+	names := func(list string, a vl1.Address) bool {
+		words := strings.Fields(strings.ReplaceAll(list, ",", ""))
+		return slices.Contains(words, "devices") || slices.Contains(words, cmp.Or(before.devices[a].Name, a.String()))
+	}
+	return slices.ContainsFunc(s.told, func(text string) bool {
+		who, rest, isGain := strings.Cut(text, " can now reach ")
+		whom, ports, _ := strings.Cut(rest, " on ")
+		namesTarget := names(whom, f.to) || (strings.Contains(whom, "each other") && names(who, f.to))
+		return isGain && names(who, f.from) && namesTarget && strings.Contains(ports, f.port)
+	})
+}

@@ -1,0 +1,478 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/netadmin"
+	"github.com/rootd/rootd/snapshot"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// stepsByWay has the steps of each way in. [TestHistories] fails for a way without any.
+var stepsByWay = map[guard.Way][]func(*history) *step{
+	guard.Command: {
+		(*history).authorize, (*history).authorize, (*history).block, (*history).forget, (*history).rename, (*history).setRole,
+		(*history).give, (*history).placeRouter, (*history).savePolicy, (*history).saveOpenPage, (*history).setAudience,
+		(*history).confirm, (*history).confirm,
+	},
+	guard.FrontEnd:   {(*history).sendRecordBack},
+	guard.File:       {(*history).applyFile},
+	guard.Table:      {(*history).importTable},
+	guard.Adoption:   {(*history).adopt},
+	guard.Invitation: {(*history).redeem},
+	guard.SignIn:     {(*history).signIn},
+	guard.Revocation: {(*history).revokeInvitation, (*history).blockPerson},
+	guard.Timer:      {(*history).passTime},
+	guard.Restore:    {(*history).restore},
+}
+
+const (
+	firstDevice  vl1.Address = 0x1a00000001
+	exitNode                 = firstDevice + 3
+	roleLine                 = "tag role is admin or staff or guest\n"
+	idleSentence             = "everybody reaches staff except guest"
+)
+
+var (
+	subnet   = netip.MustParsePrefix("10.20.0.0/29") // six addresses for eight devices
+	lan      = netip.MustParsePrefix("192.168.7.0/24")
+	routerIP = netip.MustParseAddr("10.20.0.3")
+	people   = []string{"ann@example.net", "ben@example.net"}
+)
+
+// nobodySeen is the presence of a member that no device has asked.
+type nobodySeen struct{ netadmin.Presence }
+
+func (nobodySeen) Seen(context.Context, *network.Entry, vl1.Address, vl1.Address) (netadmin.Observations, bool) {
+	return nil, true
+}
+func (nobodySeen) CloneSources(vl1.Address) []netip.Addr     { return nil }
+func (nobodySeen) Foreign(vl1.Address) *admin.UpstreamDevice { return nil }
+
+// setUp makes a network with a policy, a router, an exit node and a rule for sign-ins.
+func (h *history) setUp() {
+	c := must(admin.NewNetwork("home", subnet.String(), false, nil))
+	c.ID, c.Routes = h.id, append(c.Routes, admin.NetworkRoute{Target: lan, Via: routerIP})
+	must(h.networks.CreateNetwork(h.operator(), c))
+	table := "address,name,ip\n1a00000001,nas,\n1a00000002,kiosk,\n1a00000003,router,10.20.0.3\n1a00000004,vps,\n"
+	must(h.networks.ImportDevices(h.operator(), &admin.DeviceImport{Network: h.id, File: []byte(table)}))
+	c = h.policyChange(false)
+	c.GatewayRoutes = h.exitRoute("kiosk", oneOf(h, "staff", "admin"))
+	c.Mark(&c.GatewayRoutes)
+	must(h.networks.ChangeNetwork(h.operator(), c))
+	must(h.SetSignInPolicy(h.operator(), &admin.SignInPolicy{
+		Network: h.id, Domains: []string{"example.net"}, ForSeconds: 900,
+		Tags: []admin.GroupTag{{Group: "admins", DeviceTag: h.role("admin")}, {Group: "guests", DeviceTag: h.role("guest")}},
+	}))
+}
+
+func (h *history) operator() context.Context {
+	return admin.WithAttempt(h.ctx, &admin.Attempt{By: "olga", What: "change"})
+}
+
+// anyOperator is now and then one with the role networks.
+func (h *history) anyOperator(s *step) context.Context {
+	s.limited = oneOf(h, true, false, false)
+	if !s.limited {
+		return h.operator()
+	}
+	s.what += ", with the role networks"
+	return admin.WithRights(h.operator(), &admin.Rights{Role: admin.ConsoleNetworks})
+}
+
+func (h *history) shown() *admin.Network { return must(h.networks.ShowNetwork(h.ctx, h.id)) }
+
+func (h *history) role(name string) admin.DeviceTag { return must(h.shown().ParseTag("role=" + name)) }
+
+// anyDevice prefers those that the network does not have at first.
+func (h *history) anyDevice() vl1.Address {
+	return firstDevice + oneOf[vl1.Address](h, 0, 1, 2, 3, 4, 4, 4, 5, 5, 5, 6, 7)
+}
+
+func (h *history) stored(a vl1.Address) *network.Device {
+	return h.state().Networks.DeviceOrEmpty(h.id, a)
+}
+
+// anyName is one that the policy or a route may have, or a new one.
+func (h *history) anyName() string {
+	h.names++
+	fresh := fmt.Sprint("pc", h.names)
+	return oneOf(h, "nas", "kiosk", fresh, fresh)
+}
+
+// wordFor returns the name of a device, or else everybody.
+func (h *history) wordFor(a vl1.Address) string {
+	if name := h.stored(a).Name; name != "" {
+		return name
+	}
+	return "everybody"
+}
+
+func (h *history) policyText(isIdle bool) string {
+	nas, kiosk := h.wordFor(firstDevice), h.wordFor(firstDevice+1)
+	text := roleLine + "future person ann@example.net\n"
+	for _, sentence := range []string{
+		"everybody except guest reaches " + nas + " on tcp/1", "everybody except guest reaches " + kiosk + " on tcp/3",
+		"admin reaches everybody on tcp/5", "guest reaches " + kiosk + " on tcp/7", "staff reaches " + nas + " on tcp/9",
+		"ann@example.net reaches " + nas + " on tcp/11", "everybody except " + kiosk + " reaches staff on tcp/13",
+	} {
+		if oneOf(h, true, false) {
+			text += sentence + "\n"
+		}
+	}
+	if isIdle {
+		text += idleSentence + " on tcp/15\n"
+	}
+	return text + "admin reaches admin on tcp/17\n"
+}
+
+func (h *history) policyChange(isIdle bool) *admin.Change {
+	c := &admin.Change{ID: h.id, NetworkSettings: admin.NetworkSettings{Policy: h.policyText(isIdle)}}
+	c.Mark(&c.Policy)
+	return c
+}
+
+func (h *history) exitRoute(audience ...string) []admin.GatewayRoute {
+	return []admin.GatewayRoute{{Target: admin.Internet, Through: []string{exitNode.String()}, For: audience}}
+}
+
+// devicesAPI is the admin API, or the one for front ends.
+type devicesAPI func(context.Context, *admin.DeviceChanges) ([]admin.Device, error)
+
+func (h *history) changeDevice(s *step, api devicesAPI, c *admin.DeviceChange) *step {
+	s.device, s.what = c.Address, fmt.Sprintf("%s %s", s.what, c.Address)
+	var changed []admin.Device
+	changed, s.err = api(h.anyOperator(s), &admin.DeviceChanges{Network: h.id, Devices: []admin.DeviceChange{*c}})
+	for i := range changed {
+		s.told = append(s.told, changed[i].Warnings...)
+		if changed[i].Authorized {
+			s.admitted = append(s.admitted, changed[i].Address)
+		}
+	}
+	return s
+}
+
+func (h *history) authorize() *step {
+	c := &admin.DeviceChange{Address: h.anyDevice(), ForSeconds: oneOf[uint32](h, 0, 200, 5000)}
+	c.Authorized = true
+	c.Mark(&c.Authorized, &c.ForSeconds)
+	return h.changeDevice(&step{what: fmt.Sprintf("authorize for %d s", c.ForSeconds)}, h.networks.ChangeDevices, c)
+}
+
+func (h *history) block() *step {
+	c := &admin.DeviceChange{Address: h.anyDevice()}
+	c.Mark(&c.Authorized)
+	s := h.changeDevice(&step{what: "block"}, h.networks.ChangeDevices, c)
+	if s.err == nil {
+		h.ended.blocked[c.Address] = true
+	}
+	return s
+}
+
+func (h *history) forget() *step {
+	return h.changeDevice(&step{what: "forget"}, h.networks.ChangeDevices, &admin.DeviceChange{Address: h.anyDevice(), Forget: true})
+}
+
+func (h *history) rename() *step {
+	c := &admin.DeviceChange{Address: oneOf(h, firstDevice, firstDevice+1, h.anyDevice())}
+	c.Name = h.anyName()
+	c.Mark(&c.Name)
+	return h.changeDevice(&step{what: "name " + c.Name + " for", renames: true}, h.networks.ChangeDevices, c)
+}
+
+func (h *history) roleChange(role string) *admin.DeviceChange {
+	c := &admin.DeviceChange{Address: h.anyDevice()}
+	if role != "" {
+		c.Tags = []admin.DeviceTag{h.role(role)}
+	}
+	c.Mark(&c.Tags)
+	return c
+}
+
+func (h *history) setRole() *step {
+	role := oneOf(h, "", "", "guest", "staff", "admin")
+	c := h.roleChange(role)
+	was := h.stored(c.Address)
+	s := h.changeDevice(&step{what: "role " + role + " for"}, h.networks.ChangeDevices, c)
+	if s.err == nil {
+		h.noteRole(was, role)
+	}
+	return s
+}
+
+// noteRole remembers that an operator has given a device another role.
+func (h *history) noteRole(was *network.Device, role string) {
+	n, _ := h.state().Networks.Network(h.id)
+	had := strings.TrimPrefix(n.TagsText(was.Tags), "role=")
+	if had == role {
+		return
+	}
+	delete(h.ended.byHand, was.Address)
+	if role != "" {
+		h.ended.byHand[was.Address] = role
+	}
+	if had == "admin" && len(was.Reasons()[0].Tags) == 0 {
+		h.ended.revoked[was.Address] = true
+	}
+}
+
+func (h *history) give() *step {
+	q := &admin.DeviceOwner{Network: h.id, Device: h.anyDevice(), Owner: oneOf(h, people...)}
+	s := &step{what: fmt.Sprintf("give %s to %s", q.Device, q.Owner), device: q.Device}
+	given, err := h.GiveDevice(h.anyOperator(s), q)
+	s.told, s.err = strings.Split(given.Warnings, "\n"), err
+	return s
+}
+
+func (h *history) placeRouter() *step {
+	c := &admin.DeviceChange{Address: h.anyDevice()}
+	c.Addresses = []netip.Addr{routerIP}
+	c.Mark(&c.Addresses)
+	return h.changeDevice(&step{what: "address of the router for", routes: true}, h.networks.ChangeDevices, c)
+}
+
+func (h *history) changeNetwork(what string, c *admin.Change) *step {
+	n, err := h.networks.ChangeNetwork(h.operator(), c)
+	if err != nil {
+		return &step{what: what, err: err}
+	}
+	return &step{what: what, told: n.Warnings}
+}
+
+func (h *history) savePolicy() *step {
+	c := h.policyChange(oneOf(h, true, false, false))
+	return h.changeNetwork(fmt.Sprintf("policy %q", c.Policy), c)
+}
+
+// saveOpenPage opens the page of the policy, and saves one that is open.
+func (h *history) saveOpenPage() *step {
+	opened := h.policyChange(false)
+	opened.Revision = h.shown().Revision
+	h.pages = append(h.pages, opened)
+	c := oneOf(h, h.pages...)
+	s := h.changeNetwork(fmt.Sprintf("page of revision %d with %q", c.Revision, c.Policy), c)
+	s.isStale = c.Revision != opened.Revision
+	return s
+}
+
+func (h *history) setAudience() *step {
+	c := &admin.Change{ID: h.id}
+	c.GatewayRoutes = h.exitRoute(oneOf(h, "staff", "guest", "kiosk", h.wordFor(h.anyDevice())))
+	c.Mark(&c.GatewayRoutes)
+	return h.changeNetwork(fmt.Sprint("exit node for ", c.GatewayRoutes[0].For), c)
+}
+
+// confirmation is a change whose warnings an operator is looking at.
+type confirmation struct {
+	change *admin.Change
+	shown  []string
+}
+
+// confirm previews a policy, and confirms one that was previewed. Its author knows only what the preview has shown.
+func (h *history) confirm() *step {
+	c := h.policyChange(false)
+	preview, err := h.networks.PreviewChange(h.operator(), &admin.Proposal{Change: c})
+	if err != nil {
+		return &step{what: "preview", err: err}
+	}
+	c.Plan = preview.Plan
+	h.confirmations = append(h.confirmations, confirmation{c, admin.Warnings(preview.Effects)})
+	confirmed := oneOf(h, h.confirmations...)
+	s := h.changeNetwork(fmt.Sprintf("confirm %q", confirmed.change.Policy), confirmed.change)
+	s.told = confirmed.shown
+	return s
+}
+
+// sendRecordBack is a front end that reads a device, and saves one that it has read. It shows no warnings.
+func (h *history) sendRecordBack() *step {
+	d := h.stored(h.anyDevice())
+	read := admin.DeviceChange{Address: d.Address}
+	read.Name, read.Authorized = d.Name, oneOf(h, true, d.Authorized)
+	read.Mark(&read.Name, &read.Authorized)
+	h.readRecords = append(h.readRecords, read)
+	c := oneOf(h, h.readRecords...)
+	s := &step{what: fmt.Sprintf("save %q, %v, as", c.Name, c.Authorized), noAnswer: true}
+	h.changeDevice(s, netadmin.NewFrontEnds(h.networks, nil).ChangeDevices, &c)
+	s.limited = true
+	return s
+}
+
+// applyFile exports the network, and applies a file that was exported.
+func (h *history) applyFile() *step {
+	h.files = append(h.files, []byte(must(h.networks.ExportNetwork(h.ctx, h.id)).File))
+	i := h.random.IntN(max(1, len(h.files)-1))
+	q := &admin.NetworkFile{File: h.files[i], Prune: oneOf(h, true, false), Readmit: oneOf(h, true, false, false)}
+	s := &step{what: fmt.Sprintf("apply file %d of %d, prune %v, readmit %v", i+1, len(h.files), q.Prune, q.Readmit), readmit: q.Readmit}
+	applied, err := h.networks.ApplyNetwork(h.anyOperator(s), q)
+	s.err = err
+	if err != nil {
+		return s
+	}
+	s.told = admin.Warnings(applied.Effects)
+	for _, d := range applied.Differences {
+		if slices.ContainsFunc(d.Settings, func(s admin.SettingDifference) bool { return s.Key == "authorized" }) {
+			s.admitted = append(s.admitted, must(vl1.ParseAddress(d.ID)))
+		}
+	}
+	return s
+}
+
+func (h *history) importTable() *step {
+	a := h.anyDevice()
+	table := oneOf(h, "address,name\n%s,%s\n", "address,name,authorized\n%s,%s,yes\n", "address,name,tags\n%s,%s,role=staff\n")
+	q := &admin.DeviceImport{Network: h.id, File: fmt.Appendf(nil, table, a, h.anyName()), Readmit: oneOf(h, true, false, false)}
+	s := &step{what: fmt.Sprintf("import %q, readmit %v", q.File, q.Readmit), device: a, readmit: q.Readmit}
+	s.renames = !strings.Contains(table, "tags")
+	imported, err := h.networks.ImportDevices(h.anyOperator(s), q)
+	s.err = err
+	if err != nil {
+		return s
+	}
+	s.told = admin.Warnings(imported.Effects)
+	for _, d := range imported.Devices {
+		if slices.Contains(d.Changes, "authorized") {
+			s.admitted = append(s.admitted, d.Address)
+		}
+	}
+	return s
+}
+
+// adopt takes the network over once more, with a device that it may have blocked, and another one, whose policy may be wrong.
+func (h *history) adopt() *step {
+	d := admin.DeviceChange{Address: h.anyDevice(), DeviceSettings: admin.DeviceSettings{Authorized: true}}
+	d.Mark(&d.Authorized)
+	other := admin.Change{ID: h.id + 1}
+	other.Policy = roleLine + oneOf(h, idleSentence, "staff reaches guest")
+	other.Mark(&other.Policy)
+	devices := []admin.DeviceChange{d}
+	q := &admin.NetworksAdoption{Networks: []admin.Adopted{{Change: admin.Change{ID: h.id}, Devices: devices}, {Change: other, Devices: devices}}}
+	_, err := h.networks.AdoptNetworks(h.operator(), q)
+	return &step{what: fmt.Sprintf("adopt %q", other.Policy), err: err}
+}
+
+// redeem may make an invitation, and uses one that was made.
+func (h *history) redeem() *step {
+	s := &step{device: h.anyDevice()}
+	if len(h.codes) < 2 || oneOf(h, true, false, false) {
+		q := &admin.InvitationRequest{Network: h.id, Uses: 5}
+		q.ForSeconds = oneOf[uint32](h, 0, 100, 100, 2000)
+		role := oneOf(h, "", "guest", "guest", "staff", "admin")
+		if role != "" {
+			q.Tags = []admin.DeviceTag{h.role(role)}
+		}
+		made := must(h.Invite(h.operator(), q))
+		h.codes, h.invitationIDs = append(h.codes, path.Base(made.Link)), append(h.invitationIDs, made.ID)
+		s.what = fmt.Sprintf("invitation %d is %q for %d s; ", len(h.codes), role, q.ForSeconds)
+	}
+	i, name := h.random.IntN(len(h.codes)), h.anyName()
+	s.what += fmt.Sprintf("%s redeems %d as %s", s.device, i+1, name)
+	s.err, s.admitted = h.Redeem(h.ctx, h.codes[i], Applicant{Address: s.device, Name: name}), []vl1.Address{s.device}
+	return s
+}
+
+// signIn is a login, which brings the groups up to date, or the sign-in of a device.
+func (h *history) signIn() *step {
+	name := oneOf(h, people...)
+	who := person(name[:3], name, oneOf(h, nil, []string{"admins"}, []string{"guests"})...)
+	if oneOf(h, true, false, false) {
+		return &step{what: fmt.Sprint(name, " logs in with ", who.Groups), err: h.Arrive(h.ctx, who)}
+	}
+	device := Applicant{Address: h.anyDevice(), Name: h.anyName()}
+	s := &step{what: fmt.Sprintf("%s with %v signs %s in as %s", name, who.Groups, device.Address, device.Name), device: device.Address}
+	s.err, s.admitted = h.SignIn(h.ctx, who, h.id, device), []vl1.Address{s.device}
+	return s
+}
+
+func (h *history) revokeInvitation() *step {
+	if len(h.codes) == 0 {
+		return &step{what: "nothing"}
+	}
+	i := h.random.IntN(len(h.codes))
+	_, err := h.RevokeInvitation(h.operator(), &admin.InvitationName{Network: h.id, ID: h.invitationIDs[i], Cascade: true})
+	return &step{what: fmt.Sprint("revoke invitation ", i+1), err: err}
+}
+
+func (h *history) blockPerson() *step {
+	name := oneOf(h, people...)
+	q := &admin.PersonChange{Name: name, Barred: !h.ended.people[name], InAdvance: true}
+	must(h.BarPerson(h.operator(), q))
+	h.ended.people[name] = q.Barred
+	for d := range h.state().Networks.Devices(h.id) {
+		if q.Barred && d.Owner == name {
+			h.ended.blocked[d.Address] = true
+		}
+	}
+	return &step{what: fmt.Sprintf("%s is blocked: %v", name, q.Barred)}
+}
+
+// dueEnds returns the changes that the leader proposes at the end of grants.
+func (h *history) dueEnds() (changes network.DeviceChanges) {
+	now := time.Now().UnixMilli()
+	for d := range h.state().Networks.Devices(h.id) {
+		switch end := d.NextEnd(); {
+		case end == 0 || end > now:
+		case len(d.Grants) > 0:
+			changes = append(changes, network.DeviceChange{Set: network.DeviceGrants, To: *d.At(now)})
+		default:
+			lapsed := network.Device{Network: h.id, Address: d.Address, Lapsed: true}
+			changes = append(changes, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceLapsed, To: lapsed})
+		}
+	}
+	return changes
+}
+
+func (h *history) hasDueEnd() bool { return len(h.dueEnds()) > 0 }
+
+func (h *history) passTime() *step {
+	pause := oneOf[time.Duration](h, 150, 150, 1000) * time.Second
+	time.Sleep(pause)
+	if changes := h.dueEnds(); len(changes) > 0 {
+		must(h.log.Change(guard.By(h.ctx, guard.Timer), "end", fsm.Devices{DeviceChanges: changes})) // no rule may refuse an end
+	}
+	return &step{what: fmt.Sprint(pause, " pass")}
+}
+
+// restore saves the network, and restores an archive that was saved.
+func (h *history) restore() *step {
+	now := h.state()
+	h.archives = append(h.archives, now.Networks.Only(func(id vl2.NetworkID) bool { return id == h.id }))
+	i, forgotten := h.random.IntN(max(1, len(h.archives)-1)), oneOf(h, true, false)
+	request := &guard.Request{Way: guard.Restore, Readmit: oneOf(h, true, false, false)}
+	s := &step{readmit: request.Readmit}
+	s.what = fmt.Sprintf("restore archive %d of %d, readmit %v, forgotten %v", i+1, len(h.archives), request.Readmit, forgotten)
+	judged, err := h.log.Guard().TryRestore(guard.With(h.operator(), request), now, h.archives[i], forgotten)
+	s.err = err
+	if err != nil {
+		return s
+	}
+	s.told = append(admin.Warnings(request.Effects()), snapshot.NetworkOpenings(now.Networks, judged.After)...)
+	for d := range judged.After.Devices(h.id) {
+		if s.tells("back in network", d.Address.String()) {
+			s.admitted = append(s.admitted, d.Address)
+		}
+	}
+	var data []byte
+	must(0, judged.Archived.Records(func(record []byte) error {
+		data = append(data, record...)
+		return nil
+	}))
+	id := fsm.RestoreID{1, byte(len(h.archives))}
+	h.machine.Must(&fsm.RestoreNetworks{ID: id, Step: fsm.RestoreBegin})
+	h.machine.Must(&fsm.RestoreNetworks{ID: id, Step: fsm.RestorePart, Data: data})
+	h.machine.Must(&fsm.RestoreNetworks{ID: id, Step: fsm.RestoreEnd, Seq: 1, Readmit: request.Readmit})
+	if len(judged.Forgotten) > 0 {
+		must(h.log.Change(guard.By(h.operator(), guard.Restore), "forgotten", &fsm.Batch{Commands: judged.Forgotten}))
+	}
+	return s
+}
