@@ -147,7 +147,8 @@ func (h *history) judge(s *step, before, now *observation) error {
 		}
 	}
 	for _, a := range slices.Sorted(maps.Keys(now.devices)) {
-		if err := cmp.Or(h.judgeAdmission(s, a, before, now), h.judgeRole(s, a, before, now), judgeReferences(s, a, before, now)); err != nil {
+		err := cmp.Or(h.judgeAdmission(s, a, before, now), h.judgeRole(s, a, before, now), judgeReferences(s, a, before, now))
+		if err != nil {
 			return fmt.Errorf("device %s: %w", a, err)
 		}
 	}
@@ -254,7 +255,7 @@ func judgeFacts(s *step, before, now *observation) error {
 			continue
 		}
 		isOwnTerms := (s.way == guard.Invitation || s.way == guard.SignIn) && slices.Contains([]vl1.Address{f.from, f.to}, s.device)
-		if !(isOwnTerms && s.err == nil) && !s.noAnswer && !s.tellsOf(f, before) {
+		if (!isOwnTerms || s.err != nil) && !s.noAnswer && !s.tellsOf(f, before) {
 			return fmt.Errorf("%s now reaches %s (%s), and nobody was told", f.from, f.to, f.port)
 		}
 	}

@@ -356,8 +356,8 @@ func (h *history) adopt() *step {
 	other.Policy = roleLine + oneOf(h, idleSentence, "staff reaches guest")
 	other.Mark(&other.Policy)
 	devices := []admin.DeviceChange{d}
-	q := &admin.NetworksAdoption{Networks: []admin.Adopted{{Change: admin.Change{ID: h.id}, Devices: devices}, {Change: other, Devices: devices}}}
-	_, err := h.networks.AdoptNetworks(h.operator(), q)
+	both := []admin.Adopted{{Change: admin.Change{ID: h.id}, Devices: devices}, {Change: other, Devices: devices}}
+	_, err := h.networks.AdoptNetworks(h.operator(), &admin.NetworksAdoption{Networks: both})
 	return &step{what: fmt.Sprintf("adopt %q", other.Policy), err: err}
 }
 

@@ -87,7 +87,7 @@ func TestHistoriesNeedEachRule(t *testing.T) {
 // history is one network with its services, and what the people around it have kept.
 type history struct {
 	*Service
-	ctx      context.Context //nolint:containedctx // of the test
+	ctx      context.Context
 	random   *rand.Rand
 	level    int
 	machine  *recordstest.Log
@@ -150,7 +150,8 @@ func newHistory(t *testing.T, seed uint64, without string, counts map[string]int
 	h.networks = netadmin.New(netadmin.Options{Root: root(), View: view, Log: h.log, Presence: nobodySeen{}, Logger: quiet})
 	h.networks.SetHolders(Holders{})
 	h.Service = New(Options{
-		Log: historyLog{h.log, view}, Identity: root(), Networks: everybodyAsks{h.networks}, Pages: surroundings{}, Audit: new(audit), Logger: quiet,
+		Log: historyLog{h.log, view}, Identity: root(), Networks: everybodyAsks{h.networks}, Pages: surroundings{},
+		Audit: new(audit), Logger: quiet,
 	})
 	judge := h.log.Guard().Judge()
 	h.log.Guard().SetJudge(func(c *guard.Change) []guard.Finding {

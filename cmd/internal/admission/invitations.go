@@ -196,7 +196,8 @@ func (a *Service) addNames(ctx context.Context, n *network.Entry, q *admin.Invit
 	if err != nil {
 		return []string{"devices get no names, because the service dns was not added: " + err.Error()}
 	}
-	return append([]string{"added the service dns, which gives the devices " + changed.ServiceText(&changed.Services[0])}, changed.Warnings...)
+	added := "added the service dns, which gives the devices " + changed.ServiceText(&changed.Services[0])
+	return append([]string{added}, changed.Warnings...)
 }
 
 // Invitations implements [admin.Invitations].

@@ -33,7 +33,8 @@ func BenchmarkRename(b *testing.B) {
 			ctx, quiet := b.Context(), slog.New(slog.DiscardHandler)
 			endpoints := []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")}
 			dir := orStop(datadir.OpenOrCreate(b.TempDir(), datadir.Options{Name: "m1", Endpoints: endpoints, Now: time.Now()}))
-			c := orStop(cluster.Open(ctx, cluster.Options{Dir: dir, Platform: cluster.ThisMachine(), Logger: quiet, DescribeDelta: changes.Describe}))
+			o := cluster.Options{Dir: dir, Platform: cluster.ThisMachine(), Logger: quiet, DescribeDelta: changes.Describe}
+			c := orStop(cluster.Open(ctx, o))
 			ended := make(chan error)
 			go func() { ended <- c.RunLog(ctx) }()
 			b.Cleanup(func() { _, _, _ = <-ended, c.Close(), dir.Close() })

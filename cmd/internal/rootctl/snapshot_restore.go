@@ -142,7 +142,9 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		}
 	}
 	plan.Restoration, err = send(e, file, func(archive io.Reader) (*admin.Restoration, error) {
-		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{Force: o.force, Alone: o.alone, Readmit: o.readmit, Forgotten: o.forgotten})
+		return e.rootd().Restore(ctx, archive, admin.RestoreOptions{
+			Force: o.force, Alone: o.alone, Readmit: o.readmit, Forgotten: o.forgotten,
+		})
 	})
 	if err != nil {
 		return err
@@ -214,7 +216,9 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 	if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
 		return err
 	}
-	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Forgotten: o.forgotten, Force: o.force}
+	q := admin.NetworksRestoreOptions{
+		Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Forgotten: o.forgotten, Force: o.force,
+	}
 	var err error
 	if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
 		return err
