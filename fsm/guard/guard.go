@@ -2,7 +2,8 @@
 // both states to one [Judge], whose rules may refuse the change, amend it, or have something to tell its author. A preview takes the same
 // steps without the last one.
 //
-// The rules run at the member that takes the request, and not in the state machine: all versions must apply the log alike, and rules change.
+// The rules run at the member that takes the request, and not in the state machine: all versions must apply the log alike, and rules
+// change.
 package guard
 
 import (
@@ -122,13 +123,14 @@ func (v *Verdict) cameTrueFor(r fsm.Response, id vl2.NetworkID, a vl1.Address) b
 	if predicted.device == nil || actual.device == nil {
 		return predicted.device == actual.device
 	}
-	return slices.Equal(predicted.device.Addresses, actual.device.Addresses) && reflect.DeepEqual(predicted.device.Grants, actual.device.Grants)
+	return slices.Equal(predicted.device.Addresses, actual.device.Addresses) &&
+		reflect.DeepEqual(predicted.device.Grants, actual.device.Grants)
 }
 
 // maxAmendments ends the attempts of rules that undo each other's amendments.
 const maxAmendments = 16
 
-var errUnsettled = errors.New("the rules for changes contradict each other here, which is a fault of rootd: make the change in smaller steps")
+var errUnsettled = errors.New("the rules for changes contradict each other, which is a fault of rootd: make the change in smaller steps")
 
 // Try returns what some commands would do to a state, or why the log or a rule would refuse them.
 func (g *Guard) Try(ctx context.Context, state *fsm.State, commands []fsm.Command, now time.Time) (*Verdict, error) {
@@ -168,7 +170,8 @@ func (g *Guard) settle(ctx context.Context, c *Change, amend func([]fsm.Command)
 			return q.pass(c)
 		}
 		c.Amended = append(c.Amended, findings[i].Effects...)
-		if c.After, err = amend(findings[i].Amendment); err != nil {
+		c.After, err = amend(findings[i].Amendment)
+		if err != nil {
 			return fmt.Errorf("keep the rule %q: %w", findings[i].Rule, err)
 		}
 	}

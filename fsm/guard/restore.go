@@ -28,7 +28,8 @@ func (g *Guard) TryRestore(ctx context.Context, state *fsm.State, archived *netw
 	}
 	r := &Restoration{Archived: archived}
 	try := func(amendment []fsm.Command) (after *fsm.State, err error) {
-		if r.Archived, err = applied(state, r.Archived, amendment); err != nil {
+		r.Archived, err = applied(state, r.Archived, amendment)
+		if err != nil {
 			return nil, err
 		}
 		w := network.NewWriter(state.Networks)

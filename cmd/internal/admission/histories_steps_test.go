@@ -45,7 +45,7 @@ const (
 )
 
 var (
-	subnet   = netip.MustParsePrefix("10.20.0.0/29") // six addresses for eight devices
+	subnet   = netip.MustParsePrefix("10.20.0.0/24")
 	lan      = netip.MustParsePrefix("192.168.7.0/24")
 	routerIP = netip.MustParseAddr("10.20.0.3")
 	people   = []string{"ann@example.net", "ben@example.net"}
@@ -64,6 +64,7 @@ func (nobodySeen) Foreign(vl1.Address) *admin.UpstreamDevice { return nil }
 func (h *history) setUp() {
 	c := must(admin.NewNetwork("home", subnet.String(), false, nil))
 	c.ID, c.Routes = h.id, append(c.Routes, admin.NetworkRoute{Target: lan, Via: routerIP})
+	c.Pools[0].Last = netip.MustParseAddr("10.20.0.9") // the next hops take two, which leaves seven for eight devices
 	must(h.networks.CreateNetwork(h.operator(), c))
 	table := "address,name,ip\n1a00000001,nas,\n1a00000002,kiosk,\n1a00000003,router,10.20.0.3\n1a00000004,vps,\n"
 	must(h.networks.ImportDevices(h.operator(), &admin.DeviceImport{Network: h.id, File: []byte(table)}))
@@ -436,7 +437,7 @@ func (h *history) hasDueEnd() bool { return len(h.dueEnds()) > 0 }
 
 func (h *history) passTime() *step {
 	pause := oneOf[time.Duration](h, 150, 150, 1000) * time.Second
-	time.Sleep(pause)
+	passInBubble(pause)
 	if changes := h.dueEnds(); len(changes) > 0 {
 		must(h.log.Change(guard.By(h.ctx, guard.Timer), "end", fsm.Devices{DeviceChanges: changes})) // no rule may refuse an end
 	}

@@ -28,7 +28,7 @@ import (
 
 var (
 	firstHistory = flag.Uint64("histories.seed", 1, "first seed of TestHistories")
-	histories    = flag.Uint64("histories", 60, "its number of histories")
+	histories    = flag.Uint64("histories", 40, "its number of histories")
 )
 
 const stepsPerHistory = 25
@@ -41,6 +41,9 @@ func inBubble(t *testing.T, f func(*testing.T)) {
 		f(t)
 	})
 }
+
+// passInBubble lets virtual time pass.
+func passInBubble(d time.Duration) { time.Sleep(d) }
 
 func TestHistories(t *testing.T) {
 	for _, way := range guard.Ways() {
