@@ -17,7 +17,7 @@ import (
 type variant string
 
 const (
-	// next supports feature level 6, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
+	// next supports feature level 8, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
 	// The log refuses notes until the level is in use.
 	next variant = "next"
 	// previous is like the release before virtual networks: it supports feature level 2.
@@ -36,14 +36,14 @@ type edit struct{ file, old, new string }
 
 var variants = map[variant][]edit{
 	next: {
-		{"fsm/build/build.go", "const FeatureLevel = 6\n", "const FeatureLevel = 7\n"},
+		{"fsm/build/build.go", "const FeatureLevel = 7\n", "const FeatureLevel = 8\n"},
 
 		{"fsm/note.go", "", note},
-		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 7\n\t}\n"},
+		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 8\n\t}\n"},
 		{"fsm/command.go", "return new(Restore) }},\n", "return new(Restore) }},\n\tKindNote: {\"note\", func() Command { return new(Note) }},\n"},
 		{
 			"fsm/settings.go", "\t\tduration(1, \"keep_alive\", ",
-			"\t\tnumber(7, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
+			"\t\tnumber(8, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
 		},
 		{"fsm/settings.go", "\tFeatureLevel       int\n", "\tFeatureLevel int\n\tLastNote int\n"},
 
@@ -53,7 +53,7 @@ var variants = map[variant][]edit{
 			"\t\t\t\te.logger.Warn(\"note refused\", \"error\", err)\n\t\t\t}\n\t\t}\n\t\tlevel, due := raiseDue(e.view.State())\n"},
 	},
 	previous: {
-		{"fsm/build/build.go", "const FeatureLevel = 6\n", "const FeatureLevel = 2\n"},
+		{"fsm/build/build.go", "const FeatureLevel = 7\n", "const FeatureLevel = 2\n"},
 		{"fsm/codec.go", "&& int(k) < len(kinds) }", "&& k < KindNetwork }"},
 		{"fsm/persist.go", "sr.version > recordsVersion:", "sr.version > snapshotVersion:"},
 	},
