@@ -41,6 +41,7 @@ func (svc *Service) DevicesLater(ctx context.Context, q *admin.DeviceChanges) fu
 		devices[i].Address = a
 		if d, ok := state.Networks.Device(q.Network, a); ok {
 			devices[i] = svc.DescribeDevice(n, d, nil)
+			devices[i].Grants = describeGrants(d)
 		}
 		if !q.Brief {
 			toAsk = append(toAsk, a)

@@ -32,6 +32,7 @@ type tableImport struct {
 	readmitted []*devicetable.Row // were shut out, and are authorized again
 	dismissed  []*devicetable.Row // were authorized, and are shut out
 	keptRights []*devicetable.Row // have tags or capabilities, and an empty cell for them
+	keptOwners []*devicetable.Row // belong to a person with an e-mail address, and have a plain name for the owner
 }
 
 // edit is the change that one row makes.
@@ -106,7 +107,7 @@ func (e *edit) setSwitches(old *network.Device) {
 }
 
 func (e *edit) setNoteAndWatch(old *network.Device) {
-	if note, differs := cellValue(e.row.Note, devicetable.CleanNote(old.Note)); differs {
+	if note, differs := cellValue(e.row.Note, devicetable.CleanNote(old.Note)); differs && (old.Note == "" || !e.row.KeepsNote) {
 		e.Set, e.To.Note = e.Set|network.DeviceNote, note
 	}
 	if seconds := e.row.WatchSeconds; seconds != nil && *seconds != old.WatchSeconds {
@@ -114,12 +115,21 @@ func (e *edit) setNoteAndWatch(old *network.Device) {
 	}
 }
 
+// setOwner gives the device to the owner of its row. Inventories often have first names in that column. Those never replace an e-mail
+// address, because the block of that person would then miss the device.
 func (p *tableImport) setOwner(e *edit, old *network.Device) {
-	if owner, differs := cellValue(e.row.Owner, old.Owner); differs && !admin.IsSameOwner(old.Owner, owner) {
+	switch owner, differs := cellValue(e.row.Owner, old.Owner); {
+	case !differs || admin.IsSameOwner(old.Owner, owner):
+	case isPlainName(owner) && strings.Contains(old.Owner, "@"):
+		p.keptOwners = append(p.keptOwners, e.row)
+	default:
 		p.owners[e.row.Address] = owner
 		e.Set |= network.DeviceKeepAccess // makes the row count as a change
 	}
 }
+
+// isPlainName reports whether an owner is neither an e-mail address nor the ID of an account.
+func isPlainName(owner string) bool { return owner != "" && !strings.ContainsAny(owner, "@:") }
 
 // cellValue returns the text that a cell sets, and whether that differs from the present one.
 func cellValue(cell, present string) (text string, differs bool) {

@@ -371,7 +371,8 @@ func TestStoredPoliciesAreUpgraded(t *testing.T) {
 		{"laptop reaches pi on tcp 22", true, "reads the ports of this line as tcp,", ""},
 		{"laptop and phone may not reach pi", false, "line 1, column 22", "line 1, column 22"},
 		{"laptop reaches everybody except phone, pi", false, "another meaning", "another meaning"},
-		{"laptop reaches pi and scanner", false, "future device scanner", "future device scanner"},
+		{"laptop reaches pi and scanner", true, "", ""},
+		{"laptop reaches pi and printr", false, "future device printr", "future device printr"},
 	} {
 		c := newFileAPI(t)
 		setLevel(t, c, network.PolicyLevel)

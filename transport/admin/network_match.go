@@ -11,7 +11,8 @@ import (
 )
 
 // MatchNetwork returns the network that an operator means by a text: its name, in any case, its ID, or the beginning of that. It refuses a
-// text that fits several networks. Others can choose the name of a network, so an exact name does not go first.
+// text that fits several networks. Others can choose the name of a network, so a name does not go before an ID. Only old networks can have
+// names that differ in nothing but their case: among those, the exact one counts.
 func MatchNetwork(all []Network, text string) (*Network, error) {
 	var fitting, byPrefix []*Network
 	for i := 0; i < len(all) && text != ""; i++ {
@@ -26,6 +27,9 @@ func MatchNetwork(all []Network, text string) (*Network, error) {
 		if strings.HasPrefix(id, strings.ToLower(text)) {
 			byPrefix = append(byPrefix, n)
 		}
+	}
+	if exact := slices.DeleteFunc(slices.Clone(fitting), func(n *Network) bool { return n.Name != text }); len(exact) > 0 {
+		fitting = exact
 	}
 	if len(byPrefix) == 1 && !slices.Contains(fitting, byPrefix[0]) { // the prefix of several IDs names none of them
 		fitting = append(fitting, byPrefix[0])

@@ -21,8 +21,9 @@ func TestMatchNetwork(t *testing.T) {
 		"db":               "chose db00000000400000", // it is the prefix of all IDs, too
 		"db000000002":      "chose db00000000200000",
 		"DB00000000100000": "chose db00000000100000",
-		"office":           "fits 2 networks",
-		"Office":           "fits 2 networks",
+		"office":           "chose db00000000100000",
+		"Office":           "chose db00000000200000",
+		"OFFICE":           "fits 2 networks",
 		"db000000001":      "fits 2 networks",
 		"db0":              "beginning of 5 network IDs",
 		"":                 "there is no network",

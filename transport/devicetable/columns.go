@@ -21,6 +21,9 @@ type Row struct {
 
 	Owner, Note  string
 	WatchSeconds *uint32 // 0 ends the watch
+	// KeepsNote is set if the note comes from a column that an inventory has for its own purposes, such as "description". It is then only
+	// for a device without a note.
+	KeepsNote bool
 }
 
 // column is a kind of column.

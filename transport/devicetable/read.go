@@ -91,6 +91,10 @@ func Read(file []byte) (*Table, error) {
 		const warning = "owners or notes that are not imported, because they are not UTF-8 or have more than %d bytes: %d"
 		t.Warnings = append(t.Warnings, fmt.Sprintf(warning, maxNote, r.skippedTexts))
 	}
+	if r.skippedWatches > 0 {
+		const warning = "watches that are not imported, because they are no duration such as 10m: %d"
+		t.Warnings = append(t.Warnings, fmt.Sprintf(warning, r.skippedWatches))
+	}
 	if len(h.ignored) > 0 {
 		t.Warnings = append(t.Warnings, "columns that are not imported: "+strings.Join(h.ignored, ", "))
 	}
@@ -191,7 +195,8 @@ type reader struct {
 	indexOf map[vl1.Address]int // in Rows
 	count   int                 // of good and bad rows
 
-	skippedTexts int // owners and notes that cannot be stored
+	skippedTexts   int // owners and notes that cannot be stored
+	skippedWatches int // cells of that column that are no duration
 
 	refusing error // for the next device: see noteHeading
 }
@@ -305,7 +310,7 @@ func (r *reader) row(rec record) (row Row, err error) {
 		note(wrong)
 	}
 	row.Tags, row.Capabilities = unprotect(h.cell(rec.cells, columnTags)), unprotect(h.cell(rec.cells, columnCapabilities))
-	note(r.readInventory(&row, rec.cells))
+	r.readInventory(&row, rec.cells)
 	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
 	note(wrong)
 	row.Authorized = access
@@ -323,7 +328,7 @@ func (r *reader) row(rec record) (row Row, err error) {
 const maxNote = 500
 
 // readInventory reads the owner, the note and the watch of a device.
-func (r *reader) readInventory(row *Row, cells []string) error {
+func (r *reader) readInventory(row *Row, cells []string) {
 	h := r.header
 	row.Owner, row.Note = CleanName(unprotect(h.cell(cells, columnOwner))), CleanNote(unprotect(h.cell(cells, columnNote)))
 	// Earlier versions skipped these columns, so a cell that cannot be stored does not make its table wrong.
@@ -333,19 +338,20 @@ func (r *reader) readInventory(row *Row, cells []string) error {
 			r.skippedTexts++
 		}
 	}
+	row.KeepsNote = row.Note != "" && !strings.HasPrefix(titleKey(h.cells[h.index[columnNote]]), written[columnNote])
 	text := h.cell(cells, columnWatch)
 	if text == "" {
-		return nil
+		return
 	}
 	if strings.EqualFold(text, "none") {
 		text = "never"
 	}
 	seconds, err := admin.ParseSeconds(text)
 	if err != nil {
-		return fmt.Errorf("watch: %w", err)
+		r.skippedWatches++
+		return
 	}
 	row.WatchSeconds = &seconds
-	return nil
 }
 
 // swallowsRow reports whether a line within a cell is the row of a device. Two ditto marks in a column cause that.

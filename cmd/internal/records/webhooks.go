@@ -30,8 +30,7 @@ type Webhook struct {
 	Target Sealed `json:"target"` // its URL and its secret
 
 	Parent admin.Credential `json:"parent,omitzero"` // that has added it
-	// OmitsProblems is set if the webhook was added with all subjects but "problem". It tells that choice apart from a webhook
-	// that was added for all subjects before this one existed.
+	// OmitsProblems is for members of feature level 6. Without it, they send problems to a webhook that has all other subjects.
 	OmitsProblems bool `json:"omits_problems,omitempty"`
 }
 

@@ -64,14 +64,12 @@ func TestWhichWebhooksGetAProblem(t *testing.T) {
 	hook := func(name string, subjects ...string) records.Webhook {
 		return records.Webhook{Webhook: admin.Webhook{Name: name, Subjects: subjects}}
 	}
-	declined := hook("declined", subjectsOfLevel5()...)
-	declined.OmitsProblems = true
 	hooks := []records.Webhook{
-		hook("all", admin.Subjects()...), hook("all-of-level-5", subjectsOfLevel5()...), declined,
+		hook("all", admin.Subjects()...), hook("all-of-level-5", admin.SubjectDevice, admin.SubjectMember, admin.SubjectBackup),
 		hook("members", admin.SubjectMember), hook("problems", admin.SubjectProblem),
 	}
 	for kind, want := range map[*problem.Kind][]string{
-		problem.ClockWrong: {"all", "all-of-level-5", "problems"},
+		problem.ClockWrong: {"all", "problems"},
 		problem.MemberDown: {"problems"}, // the others get member.down
 	} {
 		b := book{Hooks: hooks}

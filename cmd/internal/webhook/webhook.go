@@ -99,7 +99,6 @@ func (b *book) index(name string) int {
 
 func (s *Service) describe(b *book, h *records.Webhook) *admin.Webhook {
 	described := h.Webhook
-	described.Subjects = subjectsOf(h)
 	if to, err := s.targetOf(h); err == nil {
 		described.Format, described.RetrySeconds = to.format(), uint32(to.retriesFor().Seconds())
 	}
@@ -111,23 +110,10 @@ func (s *Service) describe(b *book, h *records.Webhook) *admin.Webhook {
 	return &described
 }
 
-// subjectsOfLevel5 returns all subjects that feature level 5 knows.
-func subjectsOfLevel5() []string {
-	return []string{admin.SubjectDevice, admin.SubjectMember, admin.SubjectBackup}
-}
-
-// subjectsOf returns the subjects that a webhook gets. One that was added for all of them at feature level 5 also gets problems.
-func subjectsOf(h *records.Webhook) []string {
-	if slices.Equal(h.Subjects, subjectsOfLevel5()) && !h.OmitsProblems {
-		return append(subjectsOfLevel5(), admin.SubjectProblem)
-	}
-	return h.Subjects
-}
-
 // wants reports whether a webhook gets the events of a type.
 func wants(h *records.Webhook, eventType string) bool {
 	subject, _, _ := strings.Cut(eventType, ".")
-	return !h.Disabled && slices.Contains(subjectsOf(h), subject)
+	return !h.Disabled && slices.Contains(h.Subjects, subject)
 }
 
 func notFound(name string) error {
@@ -209,7 +195,7 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 		subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !slices.Contains(q.Subjects, subject) })
 	}
 	h := &records.Webhook{Row: records.Row{Key: strings.ToLower(q.Name)}, Webhook: admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}}
-	h.OmitsProblems = slices.Equal(subjects, subjectsOfLevel5())
+	h.OmitsProblems = !slices.Contains(subjects, admin.SubjectProblem)
 	s.seal(h, &target{URL: to.String(), Secret: q.Secret, Format: format, RetrySeconds: q.RetrySeconds})
 	return h, nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,14 +45,38 @@ func NewInventory(n *Network, devices iter.Seq[*Device]) *Inventory {
 	return inv
 }
 
-// Check returns a [rules.Error] for the first word that names nothing, or two things.
+// Check returns a [rules.Error] for the first word that names nothing, or two things. A word that only grants may name a device that
+// comes later.
 func (a *ACL) Check(inv *Inventory) error {
-	for i := range a.Entries {
-		if err := a.CheckEntry(&a.Entries[i], inv); err != nil {
+	comesLater := func(m Mention) bool { return a.mayComeLater(&m, inv) }
+	for _, e := range a.Entries {
+		e.From.Words = slices.DeleteFunc(slices.Clone(e.From.Words), comesLater)
+		if len(e.To.Through) == 0 {
+			e.To.Words = slices.DeleteFunc(slices.Clone(e.To.Words), comesLater)
+		}
+		if err := a.CheckEntry(&e, inv); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+var plainName = regexp.MustCompile(`^\pL[\pL\pN_-]*$`)
+
+// mayComeLater reports whether a word names nothing, and can only be meant as a device: it is no port, no former tag, and near no known
+// word.
+func (a *ACL) mayComeLater(m *Mention, inv *Inventory) bool {
+	name := Fold(m.Text)
+	switch {
+	case m.Kind != Named || inv.named[name] != nil || !plainName.MatchString(name):
+		return false
+	case wellKnownPorts[name] != nil || protocolFirst.MatchString(name) || len((&Network{Tags: inv.FormerTags}).valuesCalled(name)) > 0:
+		return false
+	}
+	known := slices.Concat(a.words.names(), slices.Sorted(maps.Keys(inv.named)))
+	letters := func(word string) []rune { return slices.Sorted(slices.Values([]rune(word))) }
+	hasSameLetters := func(word string) bool { return len(word) == len(name) && slices.Equal(letters(word), letters(name)) }
+	return !slices.ContainsFunc(known, hasSameLetters) && didYouMean(name, known) == ""
 }
 
 // CheckEntry is [ACL.Check] for one entry.
