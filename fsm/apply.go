@@ -24,12 +24,8 @@ var (
 
 func (f *FSM) apply(data []byte) Response {
 	e, err := f.dec.decode(data)
-	switch {
-	case errors.Is(err, ErrMalformed):
-		f.st.Counters.Refused++
-		return Response{Err: err}
-	case err != nil:
-		f.st.Halted = err.Error()
+	if err != nil { // the leader could read it, so the others may have applied it
+		f.halt(err)
 		return Response{Err: err}
 	}
 	f.prepareNetworks()
@@ -54,6 +50,20 @@ func (f *FSM) apply(data []byte) Response {
 		f.st.Counters.Refused++
 	}
 	return f.resp
+}
+
+// halt stops the application of the log before the current entry.
+func (f *FSM) halt(why error) { f.st.Halted, f.haltedBy = why.Error(), why }
+
+// Halted returns the cause of [State.Halted], or nil. For an entry that cannot be read, it wraps [ErrTooNew], [ErrDamaged] or
+// [ErrMalformed].
+func (f *FSM) Halted() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.st.Halted == "" {
+		return nil
+	}
+	return f.haltedBy
 }
 
 // prepareNetworks gives the writer of networks what it needs from the rest of the state.
@@ -216,7 +226,7 @@ func (f *FSM) update(at *table.Cursor) {
 
 // noMemory halts, because this member could not store what the others have stored.
 func (f *FSM) noMemory(a vl1.Address, err error) {
-	f.st.Halted = fmt.Sprintf("store peer %s: %v", a, err)
+	f.halt(fmt.Errorf("store peer %s: %w", a, err))
 }
 
 func (c *KeepAlive) apply(f *FSM) error {

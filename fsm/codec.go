@@ -22,7 +22,7 @@ import (
 // One log entry. All numbers are big-endian.
 //
 //	offset size
-//	0      1    version of the format: 1
+//	0      1    version of the format: 1, or 2 in the log from feature level 7 on
 //	1      1    kind
 //	2      8    leader time, ms since 1970, stamped by the leader when it appends the entry
 //	10     n    payload, by kind: see the method payload of each command
@@ -31,6 +31,7 @@ import (
 // Each command has exactly one encoding, and all others are refused. So an entry can be compared, hashed and stored as bytes.
 const (
 	EntryVersion = 1 // the version of the entry format that [Encode] writes
+	guardedEntry = 2 // see guardedLevel
 
 	entryHeader  = 10
 	entryTrailer = 4
@@ -44,7 +45,7 @@ var (
 	// ErrDamaged is wrapped when the checksum of an entry or snapshot does not match.
 	ErrDamaged = errors.New("damaged")
 	// ErrTooNew is wrapped when an entry or snapshot has a version or kind that this binary does not know.
-	ErrTooNew = errors.New("written by a newer version of rootd; upgrade this member")
+	ErrTooNew = errors.New("written by a newer version of rootd")
 	// ErrMalformed is wrapped when the checksum matches but the content is invalid.
 	ErrMalformed = errors.New("malformed")
 )
@@ -78,6 +79,14 @@ func Stamp(entry []byte, ms int64) {
 	body := entry[:len(entry)-entryTrailer]
 	binary.BigEndian.PutUint64(body[2:], uint64(ms))
 	binary.BigEndian.PutUint32(entry[len(body):], crc(body))
+}
+
+// Stamp is [Stamp] for an entry that the leader appends to the log of this state. It also writes the version that the feature level needs.
+func (s *State) Stamp(entry []byte, ms int64) {
+	if s.Feature() >= guardedLevel {
+		entry[0] = guardedEntry
+	}
+	Stamp(entry, ms)
 }
 
 // Decode reads an entry. The error wraps [ErrDamaged], [ErrTooNew] or [ErrMalformed]. Nothing in the result aliases b.
@@ -200,7 +209,7 @@ func splitEntry(b []byte) (k Kind, ms int64, payload []byte, err error) {
 	if got, want := crc(body), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return 0, 0, nil, fmt.Errorf("log entry of %d bytes: %w: checksum %08x, expected %08x", len(b), ErrDamaged, got, want)
 	}
-	if v := body[0]; v != EntryVersion {
+	if v := body[0]; v != EntryVersion && v != guardedEntry {
 		return 0, 0, nil, fmt.Errorf("log entry of version %d: %w", v, ErrTooNew)
 	}
 	if k = Kind(body[1]); !k.known() {

@@ -117,7 +117,7 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 	flipped := bytes.Clone(good)
 	flipped[12] ^= 1
-	newer := seal(append([]byte{2}, good[1:len(good)-4]...))
+	newer := seal(append([]byte{3}, good[1:len(good)-4]...))
 	for name, c := range map[string]struct {
 		b    []byte
 		want error
@@ -236,6 +236,7 @@ func checkOneEncoding(t *testing.T, body []byte) {
 	if err != nil {
 		t.Fatalf("%x is decoded, but not encodable: %v", b, err)
 	}
+	again[0] = b[0] // the leader writes the version, as it writes the time
 	fsm.Stamp(again, e.Time)
 	if !bytes.Equal(again, b) {
 		t.Fatalf("two encodings of one command:\n%x\n%x", b, again)

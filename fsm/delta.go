@@ -24,8 +24,8 @@ type Delta struct {
 	// revocations have expired.
 	Routine bool
 
-	hasRecords bool // the body begins with changes of records
-	body       []byte
+	version byte
+	body    []byte
 }
 
 // Mark identifies the parts of a state that deltas change.
@@ -34,10 +34,11 @@ type Mark [8]byte
 // ErrDeltaMissing is returned for a delta that was made from another state.
 var ErrDeltaMissing = errors.New("an earlier change is missing")
 
-// The versions of a delta. The previous release reads only the first.
+// The versions of a delta.
 const (
 	deltaPlain       = 1
-	deltaWithRecords = 2
+	deltaWithRecords = 2 // the body begins with changes of records
+	deltaGuarded     = 3 // the same; see guardedLevel
 )
 
 // Mark returns the mark of the state.
@@ -92,14 +93,21 @@ func (s *State) DeltaTo(next *State) Delta {
 			c.peers = append(c.peers, r)
 		}
 	}
+	version := byte(deltaPlain)
+	switch {
+	case next.Feature() >= guardedLevel:
+		version = deltaGuarded
+	case len(c.records) > 0:
+		version = deltaWithRecords
+	}
 	w := wire{b: make([]byte, 0, len(c.networks)+384), put: true}
-	c.wire(&w, len(c.records) > 0)
+	c.wire(&w, version >= deltaWithRecords)
 	before, after := s.decisions(), next.decisions()
 	sameDecisions := bytes.Equal(s.withRoutineRecords(next, c.records).decisions(), after)
 	return Delta{
 		Index: next.Index, Time: next.Time, Before: s.markWith(before), After: next.markWith(after),
-		Routine:    sameDecisions && bytes.Equal(s.networkContents(), next.networkContents()),
-		hasRecords: len(c.records) > 0, body: w.b,
+		Routine: sameDecisions && bytes.Equal(s.networkContents(), next.networkContents()),
+		version: version, body: w.b,
 	}
 }
 
@@ -193,15 +201,14 @@ func ReadDeltas(b []byte) (all []Delta, err error) {
 }
 
 func (d *Delta) wire(w *wire) {
-	version, size := byte(deltaPlain), len(d.body)
-	if d.hasRecords {
-		version = deltaWithRecords
-	}
-	if num(w, 1, &version); version != deltaPlain && version != deltaWithRecords {
+	version, size := max(d.version, deltaPlain), len(d.body)
+	num(w, 1, &version)
+	if version > deltaGuarded {
 		w.refuse(fmt.Errorf("change of version %d: %w", version, ErrTooNew))
 	}
+	w.need(version >= deltaPlain, "change without a version")
 	if !w.put {
-		d.hasRecords = version == deltaWithRecords
+		d.version = version
 	}
 	num(w, 8, &d.Index)
 	w.time(&d.Time)
@@ -224,7 +231,7 @@ func (f *FSM) Advance(d *Delta) error {
 	}
 	var c deltaBody
 	w := wire{b: d.body}
-	c.wire(&w, d.hasRecords)
+	c.wire(&w, d.version >= deltaWithRecords)
 	if err := w.end(); err != nil {
 		return err
 	}

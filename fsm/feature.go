@@ -12,6 +12,11 @@ import (
 // a feature level. It is proposed only after the setting "feature_level" has been raised, which requires that every member
 // understands it. The level is never lowered. A member that understands less cannot start.
 
+// guardedLevel is the first feature level whose programs compare the level of everything that they read. Earlier ones compare only the
+// versions of formats, and skip an entry with a field that they do not know. So entries, snapshots and deltas have a new version from this
+// level on.
+const guardedLevel = 7
+
 // ErrFeature is wrapped by refusals because of the feature level.
 var ErrFeature = errors.New("feature level")
 
@@ -42,7 +47,7 @@ func (s *State) CheckLevel(entry []byte) error {
 		return nil // the cluster uses everything that this binary can write
 	}
 	switch k {
-	case KindSetting, KindSettings, KindAudit, KindNetwork, KindDevices, KindBatch, KindPlanet:
+	case KindSetting, KindSettings, KindAudit, KindNetwork, KindDevices, KindBatch, KindPlanet, KindMemberSet:
 		e, err := Decode(entry)
 		if err != nil {
 			return err
@@ -106,6 +111,8 @@ func (s *State) Feature() uint16 { return uint16(s.Settings.FeatureLevel) }
 // return to it.
 func (s *State) format() uint16 {
 	switch {
+	case s.Feature() >= guardedLevel:
+		return guardedVersion
 	case s.storedRecords().Len() > 0, s.Feature() >= network.GrantsLevel && !s.Networks.Empty():
 		return recordsVersion
 	case !s.requests.empty() || s.Offsets != Offsets{} || s.OperationPlan != "" || len(s.Documents) > 0 || s.hasTokenTerms():
@@ -135,6 +142,15 @@ func (s *State) FeatureOf(m *Member) uint16 {
 		return build.FeatureLevel
 	}
 	return m.Feature
+}
+
+// checkUnderstood returns an error that wraps [ErrTooNew] if the settings have a higher feature level than this binary understands.
+func (s *Settings) checkUnderstood() error {
+	if s.FeatureLevel > build.FeatureLevel {
+		const format = "the cluster uses feature level %d, version %s understands %d: %w"
+		return fmt.Errorf(format, s.FeatureLevel, build.Current().Version, build.FeatureLevel, ErrTooNew)
+	}
+	return nil
 }
 
 // checkRaise checks a change of the feature level.

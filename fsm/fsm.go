@@ -71,6 +71,8 @@ type FSM struct {
 	nets   *network.Writer
 	feed   *Feed // nil: nobody follows
 
+	haltedBy error // see [FSM.Halted]
+
 	watches    watches
 	hashes     hashRing
 	recent     recentHashes

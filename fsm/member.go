@@ -32,6 +32,7 @@ type Member struct {
 	Weight     uint16 // capacity in ‰ of a normal member; 0: not set, [UsualWeight] applies
 	Vote       Vote   // whether it should vote
 	Priority   uint8  // as leader: the voter with the highest priority should lead
+	Site       string // where it is, as an operator has named it; "": the round trips tell
 
 	// Planet4 and Planet6 are the timestamps in ms of the first planet with the member's current endpoint, by family. 0: none.
 	Planet4, Planet6 uint64
@@ -228,6 +229,20 @@ type MemberSet struct {
 	Priority    uint8
 
 	Position geo.Unit // location; unknown: unchanged
+
+	SetSite bool // whether Site is set
+	Site    string
+}
+
+// SitesLevel is the feature level from which members have a site.
+const SitesLevel = 7
+
+// Level returns the feature level that the fields need.
+func (c *MemberSet) Level() uint16 {
+	if c.SetSite {
+		return SitesLevel
+	}
+	return 1
 }
 
 // Vote is whether a member should vote. The numbers are part of the log format.
@@ -329,6 +344,7 @@ func (c *MemberSet) payload(w *wire) {
 	set := c.set()
 	if num(w, 1, &set); !w.put {
 		c.SetDrain, c.SetVote, c.SetPriority = set&setDrain != 0, set&setVote != 0, set&setPriority != 0
+		c.SetSite = set&setSite != 0
 	}
 	if c.SetDrain {
 		num(w, 1, &c.Drain)
@@ -345,6 +361,10 @@ func (c *MemberSet) payload(w *wire) {
 	if set&setPosition != 0 {
 		w.unit(&c.Position)
 	}
+	if c.SetSite {
+		w.text(&c.Site, 0)
+	}
+	w.need(c.SetSite || c.Site == "", "site without its flag")
 	w.need(set != 0 && set == c.set(), "no field is set, or an unknown one")
 	w.need(c.Drain <= DrainStopping && c.Vote <= VoteStandby, "unknown drain or vote")
 	w.need((c.SetDrain || c.Drain == 0) && (c.SetVote || c.Vote == 0) && (c.SetPriority || c.Priority == 0), "value without its flag")
@@ -357,10 +377,11 @@ const (
 	setVote
 	setPriority
 	setPosition
+	setSite
 )
 
 func (c *MemberSet) set() (set byte) {
-	for i, is := range [...]bool{c.SetDrain, c.Weight != 0, c.SetVote, c.SetPriority, c.Position.Known()} {
+	for i, is := range [...]bool{c.SetDrain, c.Weight != 0, c.SetVote, c.SetPriority, c.Position.Known(), c.SetSite} {
 		if is {
 			set |= 1 << i
 		}
@@ -373,7 +394,13 @@ func (c *MemberSet) apply(f *FSM) error {
 	if !ok {
 		return fmt.Errorf("%w: %d", ErrMemberUnknown, c.ID)
 	}
+	if err := f.st.CheckCommand(c); err != nil {
+		return err
+	}
 	m := *held
+	if c.SetSite {
+		m.Site = c.Site
+	}
 	if c.SetDrain && c.Drain != m.Drain {
 		if m.Drain, m.DrainSince = c.Drain, f.st.Time; c.Drain == DrainNone {
 			m.DrainSince = 0

@@ -22,8 +22,8 @@ import (
 //
 //	offset size
 //	0      8    "rootdfsm"
-//	8      2    version of the format: 7 with records, 6 with requests or a corrected time, 5 with virtual networks, an audit log or
-//	            access rules, else 4
+//	8      2    version of the format: 8 from feature level 7 on; before, 7 with records, 6 with requests or a corrected time, 5 with
+//	            virtual networks, an audit log or access rules, else 4
 //	10     8    index of the last entry applied
 //	18     8    number of peers
 //	26     4    CRC-32C of all bytes before it
@@ -58,6 +58,7 @@ const (
 	networksVersion = 5 // with virtual networks, an audit log or access rules; their feature level ensures that all members can read it
 	requestsVersion = 6 // with the memory of requests
 	recordsVersion  = 7 // with records
+	guardedVersion  = 8 // see guardedLevel
 
 	blockMeta     = 'M'
 	blockPeers    = 'P'
@@ -311,6 +312,9 @@ func (s *Settings) wire(w *wire) {
 		}
 		*s = next
 	}
+	if err := s.checkUnderstood(); err != nil {
+		w.refuse(err)
+	}
 }
 
 // metaMembers is the second part of the meta block.
@@ -387,6 +391,11 @@ func (s *State) metaRest(w *wire) {
 	})
 	ascending(w, s.Operators, func(o *Operator) string { return string(o.KeyHash[:]) })
 	list(w, 2, &s.History, 0, maxHistory, func(c *SettingChange) { c.wire(w) })
+	if s.Feature() >= SitesLevel {
+		for i := range s.Members {
+			w.text(&s.Members[i].Site, 0)
+		}
+	}
 }
 
 // handoffSize is the size of the state of a peer's handoffs:
@@ -600,7 +609,7 @@ func (sr *snapshotReader) header(s *State) (peers int, err error) {
 		return 0, fmt.Errorf("%w: checksum of the header does not match", ErrDamaged)
 	}
 	switch sr.version = binary.BigEndian.Uint16(b[8:]); {
-	case sr.version > recordsVersion:
+	case sr.version > guardedVersion:
 		return 0, fmt.Errorf("snapshot of version %d: %w", sr.version, ErrTooNew)
 	case sr.version < snapshotVersion:
 		return 0, fmt.Errorf("%w: snapshot of version %d, from before the first release", ErrMalformed, sr.version)

@@ -76,7 +76,7 @@ func TestDamagedSnapshotIsRefused(t *testing.T) {
 	damaged(t, snapshotOf(t, populated(t).FSM))
 
 	newer := bytes.Clone(good)
-	newer[9] = 8
+	newer[9] = 9
 	binary.BigEndian.PutUint32(newer[26:], checksum(newer[:26]))
 	refused("newer version", newer, fsm.ErrTooNew)
 

@@ -175,7 +175,7 @@ func (c *Request) applyOnce(f *FSM) Response {
 func (f *FSM) applyProposal(body []byte) error {
 	p, err := decodeProposal(body)
 	if errors.Is(err, ErrTooNew) {
-		f.st.Halted = err.Error()
+		f.halt(err)
 	}
 	if err != nil {
 		return err

@@ -146,7 +146,7 @@ func (f *FSM) restoreBegin(c *Restore) error {
 	o.Capacity = int(c.Peers)
 	peers, err := table.New(o)
 	if err != nil {
-		f.st.Halted = fmt.Sprintf("make room for a restore: %v", err) // other members may have enough memory
+		f.halt(fmt.Errorf("make room for a restore: %w", err)) // other members may have enough memory
 		return nil
 	}
 	f.staged = &staged{id: c.ID, at: f.st.Time, settings: next, peers: peers}

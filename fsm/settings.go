@@ -315,6 +315,10 @@ func (f *FSM) set(kvs []KeyValue) error {
 	if err != nil {
 		return err
 	}
+	if err := next.checkUnderstood(); err != nil {
+		f.halt(err)
+		return err
+	}
 	if f.st.Feature() < network.NextHopLevel && next.FeatureLevel >= network.NextHopLevel {
 		f.nets.ReserveHops(f.at, f.st.Time)
 	}

@@ -286,10 +286,8 @@ func (c *Cluster) checkLog(ctx context.Context) error {
 			return err
 		}
 	}
-	if used := s.Feature(); used > build.FeatureLevel {
-		return &Hinted{
-			fmt.Errorf("the cluster uses feature level %d, rootd %s understands %d", used, build.Current().Version, build.FeatureLevel), newerHint,
-		}
+	if err := c.FSM.Halted(); errors.Is(err, fsm.ErrTooNew) {
+		return &Hinted{err, newerHint}
 	}
 	if root := s.Cluster.Root; s.Cluster.Bootstrapped() && root != c.o.Dir.Identity.Identity {
 		return &Hinted{
@@ -351,7 +349,10 @@ func (c *Cluster) makeParts() {
 	}
 	c.Presence.readmission, c.Presence.incarnation = c.Readmission, c.Incarnation
 	c.Incarnation.address, c.Incarnation.keyHash = c.Network.Address, func() fsm.KeyHash { return c.Network.Mux.Self().KeyHash }
-	c.servers = replica.NewMembership(replica.MembershipOptions{Replica: c.Replica, View: s.view, Logger: s.logger, Stats: s.calls.stats})
+	c.servers = replica.NewMembership(replica.MembershipOptions{
+		Replica: c.Replica, View: s.view, Logger: s.logger, Stats: s.calls.stats,
+		Record: func(ctx context.Context, what string) { c.Record(ctx, "the cluster", what) },
+	})
 	c.Readmission.servers, c.Membership.servers = c.servers, c.servers
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,

@@ -65,7 +65,7 @@ func (m *Membership) describe(state *fsm.State, o *fsm.Member, leader string) ad
 		ID: uint16(o.ID), Name: o.Name, Status: state.StatusOf(o.ID).String(), Version: o.Version, Feature: state.FeatureOf(o),
 		Vote: o.Vote.String(), Priority: o.Priority, Address: o.Address, Endpoints: o.Endpoints, Epoch: o.Epoch,
 		Joined: millis(o.Joined), Up: millis(o.Up), LastReport: millis(o.LastReport), Drain: DrainName(o.Drain), LogGone: m.lost.has(o.ID, state),
-		Weight: weightPercent(o),
+		Weight: weightPercent(o), Site: o.Site,
 	}
 	if o.KeyHash != (fsm.KeyHash{}) {
 		a.KeyHash = hex.EncodeToString(o.KeyHash[:])

@@ -318,6 +318,9 @@ const (
 // createdFiles are the names that an interrupted Create may leave.
 var createdFiles = [...]string{FileSecret, FilePublic, FilePlanet, FileKey, FileCA, FileCAKey, FileNode, FileNodeKey}
 
+// extraFiles are those that the caller of a join or a restore writes before the directory is complete.
+var extraFiles = [...]string{FileUpgradeKeys, FileUpgradeSecret, FileAddresses}
+
 // inspect returns how complete the directory is, and refuses a directory of another program. It changes nothing.
 func inspect(path string) (state, error) {
 	fi, err := safefs.Stat(path)
@@ -340,7 +343,7 @@ func inspect(path string) (state, error) {
 		return 0, Explain(path, err)
 	}
 	found, joining, restoring, log := stateEmpty, false, false, false
-	var foreign []string
+	var foreign, extras []string
 	for _, e := range entries {
 		name := e.Name()
 		switch {
@@ -355,10 +358,15 @@ func inspect(path string) (state, error) {
 		case slices.Contains(createdFiles[:], name):
 			found = statePartial
 		case name == FileLock, name == FileToken, name == FileDocuments, name == FileRestoreRefused:
+		case slices.Contains(extraFiles[:], name):
+			extras = append(extras, name)
 		case strings.HasPrefix(name, tempPrefix), name == "lost+found":
 		default:
 			foreign = append(foreign, name)
 		}
+	}
+	if !joining && !restoring {
+		foreign = append(foreign, extras...)
 	}
 	if log && !restoring {
 		foreign = append(foreign, DirRaft)

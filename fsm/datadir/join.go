@@ -30,8 +30,9 @@ type Joining struct {
 	Key     *pki.Key
 	Resumed bool // an earlier join was interrupted
 
-	mark string // FileJoin or FileRestore, removed at the end
-	lock *os.File
+	mark      string // FileJoin or FileRestore, removed at the end
+	keepsMark bool   // see [Joining.KeepOpen]
+	lock      *os.File
 }
 
 // Joined is what a new member gets from the cluster. See [Joining.Finish].
@@ -167,7 +168,9 @@ func (j *Joining) Finish(o Joined) (*Dir, error) {
 	if err := writeChecked(add, j.Path, FileMeta, m); err != nil {
 		return nil, err
 	}
-	_ = safefs.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
+	if !j.keepsMark {
+		_ = safefs.Remove(filepath.Join(j.Path, j.mark)) // if this fails, Open removes it
+	}
 	d, err := Read(j.Path)
 	if err != nil {
 		return nil, err

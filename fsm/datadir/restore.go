@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/transport/pki"
@@ -16,7 +17,31 @@ import (
 type restoring struct {
 	Cluster string    `json:"cluster"`
 	Begun   time.Time `json:"begun"`
+	Request string    `json:"request,omitempty"` // see [Joining.KeepOpen]
 }
+
+// KeepOpen lets a restore count as unfinished after [Joining.Finish], until [EndRestore] or the first start of the member. Meanwhile
+// [OpenRestore] returns the request, so that a command that was interrupted recognizes its own work.
+func (j *Joining) KeepOpen(cluster pki.ClusterID, request string, now time.Time) error {
+	j.keepsMark = true
+	return writeJSON(put, j.Path, j.mark, restoring{cluster.String(), now.UTC().Truncate(time.Second), request}, 0o644)
+}
+
+// OpenRestore returns the request of a restore that has completed the directory, but not ended. Otherwise it returns "".
+func OpenRestore(path string) string {
+	var r restoring
+	text, err := safefs.ReadFile(filepath.Join(path, FileRestore))
+	if err != nil || json.Unmarshal(text, &r) != nil || !exists(filepath.Join(path, FileMeta)) {
+		return ""
+	}
+	return r.Request
+}
+
+// EndRestore ends what [Joining.KeepOpen] has begun.
+func EndRestore(path string) error { return removeIfExists(path, FileRestore) }
+
+// IsRecovering reports whether a recovery was interrupted after its decision. The next [Open] completes it.
+func IsRecovering(path string) bool { return exists(filepath.Join(path, FileRecover)) }
 
 // CheckRestore refuses a directory that is not empty, unless a restore was interrupted there. It changes nothing.
 func CheckRestore(path string) error {
@@ -76,7 +101,7 @@ func (j *Joining) Undo() error {
 // clear removes the files of an interrupted restore. The directory was empty before it.
 func (j *Joining) clear() error {
 	removeTemp(j.Path)
-	for _, name := range append(createdFiles[:], DirRaft) {
+	for _, name := range slices.Concat(createdFiles[:], extraFiles[:], []string{DirRaft}) {
 		if err := safefs.RemoveAll(filepath.Join(j.Path, name)); err != nil {
 			return fmt.Errorf("remove files of an interrupted restore: %w", err)
 		}

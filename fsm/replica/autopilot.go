@@ -13,6 +13,7 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
 )
 
 // ServerStats is the progress of a server, as it reports it.
@@ -62,13 +63,32 @@ func (p *pilot) start(ctx context.Context) {
 		checked := checkedRaft{
 			Raft:    node,
 			promote: func(id string) error { return p.membership.Promote(ctx, id) },
-			demote:  func(id string) error { return p.membership.Demote(ctx, id) },
+			demote:  func(id string) error { return p.demote(ctx, id) },
 		}
 		auto := autopilot.New(checked, p, autopilot.WithPromoter(p), autopilot.WithLogger(newHCLog(p.opts.Logger)),
 			autopilot.WithUpdateInterval(checkInterval), autopilot.WithReconcileInterval(reconcileInterval))
 		p.auto.Store(auto)
 		auto.Start(ctx)
 	}
+}
+
+// demote takes a vote for autopilot, and records why. An operator's own demotion has its record already.
+func (p *pilot) demote(ctx context.Context, id string) error {
+	reason := "more members voted than the setting voters allows"
+	if goal := p.placer.goal.Load(); goal != nil {
+		reason = goal.reason
+	}
+	if slices.Contains(p.status(), serverStatus{id: id, voter: true}) {
+		reason = "it does not follow the leader"
+	}
+	voted := slices.Contains(membersOf(p.opts.Replica.voters()), fsm.ServerMember(id))
+	if err := p.membership.Demote(ctx, id); err != nil {
+		return err
+	}
+	if voted && p.opts.desired(id).vote != fsm.VoteStandby {
+		p.membership.record(ctx, "take the vote of member", id, membersOf(p.opts.Replica.voters()), reason)
+	}
+	return nil
 }
 
 func (p *pilot) stop() {
@@ -171,33 +191,42 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 	return out
 }
 
-// CalculatePromotionsAndDemotions implements [autopilot.Promoter]: a pure function of the settings and of autopilot's state.
+// CalculatePromotionsAndDemotions implements [autopilot.Promoter].
 func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
-	now := time.Now()
-	limit := p.opts.View.State().Settings.Voters
+	return p.decide(p.opts.View.State(), s, time.Now())
+}
+
+// decide returns the votes to change. It changes nothing.
+func (p *pilot) decide(state *fsm.State, s *autopilot.State, now time.Time) autopilot.RaftChanges {
+	limit := state.Settings.Voters
+	goal := p.placer.goal.Load()
+	if goal != nil {
+		limit = min(limit, len(goal.voters))
+	}
 	var voters, standbys []*autopilot.ServerState
 	replaced := 0 // voters that another server may replace
 	for _, x := range s.Servers {
 		switch {
 		case x.HasVotingRights():
 			voters = append(voters, x)
-			if p.lost(x, now) || p.unwanted(x) {
+			if p.lost(x, now) || isUnwanted(state, x) {
 				replaced++
 			}
-		case x.Health.IsStable(now, stableAfter) && !p.unwanted(x):
+		case x.Health.IsStable(now, stableAfter) && !isUnwanted(state, x):
 			standbys = append(standbys, x)
 		}
 	}
-	best := p.bestPlacement(slices.Concat(voters, standbys))
-	p.sort(standbys, best)
-	p.sort(voters, best)
+	best := p.bestVoters(state, goal, voters, standbys, now)
+	sortServers(state, standbys, best)
+	sortServers(state, voters, best)
 
 	var c autopilot.RaftChanges
 	room := max(0, limit-len(voters)+replaced)
 	for i, x := range standbys {
-		mustVote := p.desired(x).vote == fsm.VoteAlways && p.replaceable(voters, i-room, now)
-		isBetterPlaced := p.placer.wants(string(x.Server.ID)) && len(voters)+len(c.Promotions) <= limit // one exchange at a time
-		if i < room || mustVote || isBetterPlaced {
+		wish, isPlaced := wishFor(state, x), slices.Contains(best, fsm.ServerMember(string(x.Server.ID)))
+		fits := i < room && (best == nil || isPlaced || wish.vote == fsm.VoteAlways || wish.priority > 0)
+		mustVote := wish.vote == fsm.VoteAlways && p.replaceable(state, voters, i-room, now)
+		if fits || mustVote || (goal != nil && isPlaced) {
 			c.Promotions = append(c.Promotions, x.Server.ID)
 		}
 	}
@@ -206,7 +235,7 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 	excess := len(voters) + len(c.Promotions) - limit
 	rank := func(x *autopilot.ServerState) int {
 		switch {
-		case p.unwanted(x):
+		case isUnwanted(state, x):
 			return 0
 		case p.lost(x, now):
 			return 1
@@ -217,10 +246,10 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 	}
 	slices.Reverse(voters) // the least preferred first
 	slices.SortStableFunc(voters, func(a, b *autopilot.ServerState) int { return cmp.Compare(rank(a), rank(b)) })
-	healthy := slices.ContainsFunc(voters, func(x *autopilot.ServerState) bool { return !p.unwanted(x) && x.Health.Healthy })
+	healthy := slices.ContainsFunc(voters, func(x *autopilot.ServerState) bool { return !isUnwanted(state, x) && x.Health.Healthy })
 	for _, x := range voters {
-		isSurplus := excess > 0 && !p.placer.wants(string(x.Server.ID)) // otherwise the leader is, and hands over
-		if x.State != autopilot.RaftLeader && (isSurplus || p.unwanted(x) && healthy) {
+		isSurplus := excess > 0 && (goal == nil || !slices.Contains(best, fsm.ServerMember(string(x.Server.ID)))) // else the leader is
+		if x.State != autopilot.RaftLeader && (isSurplus || isUnwanted(state, x) && healthy) {
 			c.Demotions = append(c.Demotions, x.Server.ID)
 			excess--
 		}
@@ -232,29 +261,34 @@ func (p *pilot) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopilo
 	return c
 }
 
-// bestPlacement returns the goal of the placer, or else the best placement of the healthy servers. It is zero if that is not known.
-func (p *pilot) bestPlacement(servers []*autopilot.ServerState) placement {
-	if goal := p.placer.goal.Load(); goal != nil {
-		return *goal
+// bestVoters returns the voters of the placer's goal, or else those that the cluster should have now: see [topology.fill]. A drained
+// member counts only if there is no other standby.
+func (p *pilot) bestVoters(state *fsm.State, goal *step, voters, standbys []*autopilot.ServerState, now time.Time) []table.MemberID {
+	if goal != nil {
+		return goal.voters
 	}
-	state := p.opts.View.State()
-	t := topology{trips: roundTripsOf(state), maxVoters: state.Settings.Voters}
-	for _, x := range servers {
-		if x.Health.Healthy && !p.unwanted(x) {
-			t.candidates = append(t.candidates, p.desired(x).candidate(string(x.Server.ID)))
+	var candidates []candidate
+	var staying []table.MemberID
+	for _, x := range voters {
+		if !p.lost(x, now) && !isUnwanted(state, x) {
+			c := wishFor(state, x).candidate(string(x.Server.ID))
+			candidates, staying = append(candidates, c), append(staying, c.id)
 		}
 	}
-	slices.SortFunc(t.candidates, func(a, b candidate) int { return cmp.Compare(a.id, b.id) })
-	if len(t.candidates) <= t.maxVoters || !t.isMeasured() {
-		return placement{}
+	allDrain := !slices.ContainsFunc(standbys, func(x *autopilot.ServerState) bool { return !wishFor(state, x).drains })
+	for _, x := range standbys {
+		if wish := wishFor(state, x); allDrain || !wish.drains {
+			candidates = append(candidates, wish.candidate(string(x.Server.ID)))
+		}
 	}
-	return t.best()
+	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.id, b.id) })
+	return newTopology(candidates, roundTripsOf(state), state.Settings.Voters).fill(staying)
 }
 
 // replaceable reports whether more than n voters can make room for servers that must vote.
-func (p *pilot) replaceable(voters []*autopilot.ServerState, n int, now time.Time) bool {
+func (p *pilot) replaceable(state *fsm.State, voters []*autopilot.ServerState, n int, now time.Time) bool {
 	for _, x := range voters {
-		if p.desired(x).vote == fsm.VoteAuto && !p.lost(x, now) && x.State != autopilot.RaftLeader {
+		if wishFor(state, x).vote == fsm.VoteAuto && !p.lost(x, now) && x.State != autopilot.RaftLeader {
 			n--
 		}
 	}
@@ -269,21 +303,21 @@ func (p *pilot) lost(x *autopilot.ServerState, now time.Time) bool {
 	return !x.Health.Healthy && now.Sub(since) >= lostAfter
 }
 
-func (p *pilot) unwanted(x *autopilot.ServerState) bool {
-	return p.desired(x).vote == fsm.VoteStandby
+func isUnwanted(state *fsm.State, x *autopilot.ServerState) bool {
+	return wishFor(state, x).vote == fsm.VoteStandby
 }
 
-func (p *pilot) desired(x *autopilot.ServerState) desired {
-	return p.opts.desired(string(x.Server.ID))
+func wishFor(state *fsm.State, x *autopilot.ServerState) desired {
+	return desiredIn(state, string(x.Server.ID))
 }
 
-// sort sorts by preference: servers that must vote, then by priority, then those of the best placement, then by ID.
-func (p *pilot) sort(servers []*autopilot.ServerState, best placement) {
+// sortServers sorts by preference: servers that must vote, then by priority, then those of the best placement, then by ID.
+func sortServers(state *fsm.State, servers []*autopilot.ServerState, best []table.MemberID) {
 	isPlaced := func(x *autopilot.ServerState) int {
-		return bit(slices.Contains(best.voters, fsm.ServerMember(string(x.Server.ID))))
+		return bit(slices.Contains(best, fsm.ServerMember(string(x.Server.ID))))
 	}
 	slices.SortFunc(servers, func(a, b *autopilot.ServerState) int {
-		v, w := p.desired(a), p.desired(b)
+		v, w := wishFor(state, a), wishFor(state, b)
 		return cmp.Or(cmp.Compare(bit(w.vote == fsm.VoteAlways), bit(v.vote == fsm.VoteAlways)), cmp.Compare(w.priority, v.priority),
 			cmp.Compare(isPlaced(b), isPlaced(a)), compareIDs(string(a.Server.ID), string(b.Server.ID)))
 	})

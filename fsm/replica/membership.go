@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -34,6 +35,8 @@ type MembershipOptions struct {
 	Logger  *slog.Logger
 	// Stats gets the [Replica.ServerStats] of another member.
 	Stats func(ctx context.Context, id, addr string) (ServerStats, error)
+	// Record puts a change of the voters that the cluster has made by itself into the audit log. It may be nil.
+	Record func(ctx context.Context, what string)
 }
 
 // Membership makes Raft's configuration follow the members in the log, at the leader: it adds servers, updates their addresses and removes
@@ -134,12 +137,28 @@ func (m *Membership) prefer(ctx context.Context) {
 		return
 	}
 	m.asked = time.Now()
+	if goal := m.pilot.placer.goal.Load(); goal != nil && !m.pilot.placer.wants(m.opts.Replica.opts.ID) {
+		m.record(ctx, "hand over the leadership and the vote of member", m.opts.Replica.opts.ID, goal.voters, goal.reason)
+	}
 	if to, err := m.opts.Replica.TransferLeadership(ctx, better); err != nil {
 		m.log.Warn("leadership not handed to the preferred member", "error", err)
 		m.pilot.placer.forget() // Raft refuses entries during each attempt, so the next one waits as long as the first
 	} else {
 		m.log.Info("leadership handed to a preferred member", "member_id", to)
 	}
+}
+
+// record notes in the audit log why a member has lost its vote, and who votes now.
+func (m *Membership) record(ctx context.Context, action, server string, voters []table.MemberID, reason string) {
+	if m.opts.Record == nil {
+		return
+	}
+	state := m.opts.View.State()
+	names := make([]string, len(voters))
+	for i, id := range voters {
+		names[i] = state.MemberName(id)
+	}
+	m.opts.Record(ctx, fmt.Sprintf("%s %s: %s; voters: %s", action, state.ServerName(server), reason, strings.Join(names, ", ")))
 }
 
 // CheckRemove returns [ErrQuorum] if the cluster would have no quorum without a member. It works at the leader only.
@@ -170,6 +189,7 @@ type desired struct {
 	vote     fsm.Vote
 	priority uint8
 	drains   bool
+	site     string
 }
 
 func (d desired) leads() bool { return d.vote != fsm.VoteStandby && !d.drains }
@@ -185,7 +205,7 @@ func desiredIn(state *fsm.State, server string) desired {
 	if !ok {
 		return desired{}
 	}
-	return desired{m.Vote, m.Priority, m.Draining()}
+	return desired{m.Vote, m.Priority, m.Draining(), m.Site}
 }
 
 var (

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -8,8 +9,9 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// tripsBetween are round trips in ms, each pair once. Members in one city are 1 ms apart.
+// tripsBetween are round trips in ms, each pair once. Members in one city are in one building.
 var tripsBetween = map[string]int{
+	"fra-lon": 16, "fra-par": 16, "lon-par": 16, "az1-az2": 1, "az1-az3": 1, "az2-az3": 1,
 	"ams-par": 10, "ams-nyc": 77, "ams-sfo": 140, "ams-sao": 200, "ams-sin": 165, "ams-jnb": 170,
 	"par-nyc": 73, "par-sfo": 140, "par-sao": 195, "par-sin": 160, "par-jnb": 175,
 	"nyc-sfo": 70, "nyc-sao": 115, "nyc-sin": 235, "nyc-jnb": 230,
@@ -19,17 +21,24 @@ var tripsBetween = map[string]int{
 }
 
 // topologyOf returns members in cities, with IDs from 1. A city without round trips stands for a member that is not measured yet.
-func topologyOf(cities string, maxVoters int) topology {
-	t := topology{trips: roundTrips{}, maxVoters: maxVoters}
+func topologyOf(cities string, maxVoters int, wish func(members []candidate)) topology {
+	var candidates []candidate
+	trips := roundTrips{}
 	all := strings.Fields(cities)
 	for i, a := range all {
-		t.candidates = append(t.candidates, candidate{id: table.MemberID(i + 1), mayLead: true})
+		candidates = append(candidates, candidate{id: table.MemberID(i + 1), mayLead: true})
 		for j, b := range all[:i] {
-			ms := max(tripsBetween[a+"-"+b], tripsBetween[b+"-"+a], bit(a == b))
-			t.trips[[2]table.MemberID{table.MemberID(i + 1), table.MemberID(j + 1)}] = time.Duration(ms) * time.Millisecond
+			trip := time.Duration(max(tripsBetween[a+"-"+b], tripsBetween[b+"-"+a])) * time.Millisecond
+			if a == b {
+				trip = 200 * time.Microsecond
+			}
+			trips[[2]table.MemberID{table.MemberID(i + 1), table.MemberID(j + 1)}] = trip
 		}
 	}
-	return t
+	if wish != nil {
+		wish(candidates)
+	}
+	return newTopology(candidates, trips, maxVoters)
 }
 
 func led(leader table.MemberID, voters ...table.MemberID) placement { return placement{leader, voters} }
@@ -51,6 +60,15 @@ func TestChoosePlacement(t *testing.T) {
 		{name: "a region has the quorum", cities: "ams par ams nyc sfo", voters: 3, present: led(1, 1, 2, 3), want: led(4, 2, 4, 5)},
 		{name: "two regions cannot survive", cities: "ams ams ams sin", voters: 3, present: led(1, 1, 2, 3), want: led(1, 1, 2, 3)},
 		{name: "so they are fast", cities: "ams ams ams sin sin", voters: 3, present: led(4, 1, 2, 4), want: led(1, 1, 2, 4)},
+		{name: "speed buys no site", cities: "fra fra fra lon lon par", voters: 5, present: led(1, 1, 2, 4, 5, 6), want: led(1, 1, 2, 4, 5, 6)},
+		{name: "a site has the quorum", cities: "fra fra fra lon lon par", voters: 5, present: led(1, 1, 2, 3, 4, 5), want: led(1, 1, 2, 4, 5, 6)},
+		{name: "a zone has the quorum", cities: "az1 az1 az2 az3", voters: 3, present: led(1, 1, 2, 3), want: led(1, 1, 3, 4)},
+		{name: "fewer voters are safer", cities: "fra fra fra lon par", voters: 5, present: led(1, 1, 2, 3, 4, 5), want: led(1, 1, 4, 5)},
+		{
+			name: "named sites in one building", cities: "ams ams ams ams", voters: 3,
+			wish:    func(m []candidate) { m[0].site, m[1].site, m[2].site, m[3].site = "a", "a", "b", "c" },
+			present: led(1, 1, 2, 3), want: led(1, 1, 3, 4),
+		},
 		{name: "a standby is not measured", cities: "ams jnb sin new", voters: 3, present: led(2, 1, 2, 3), want: led(2, 1, 2, 3)},
 		{name: "a voter is not measured", cities: "ams nyc sfo jnb new", voters: 5, present: led(4, 1, 2, 3, 4, 5), want: led(4, 1, 2, 3, 4, 5)},
 		{
@@ -75,10 +93,7 @@ func TestChoosePlacement(t *testing.T) {
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			members := topologyOf(c.cities, c.voters)
-			if c.wish != nil {
-				c.wish(members.candidates)
-			}
+			members := topologyOf(c.cities, c.voters, c.wish)
 			got := members.choose(c.present)
 			if !got.equal(c.want) {
 				t.Errorf("got %v, want %v", got, c.want)
@@ -90,25 +105,52 @@ func TestChoosePlacement(t *testing.T) {
 	}
 }
 
-func TestPlacerWaitsForTheSamePlacement(t *testing.T) {
-	present, a, b := led(1, 1, 2, 3), led(2, 1, 2, 3), led(3, 1, 2, 3)
+func TestFill(t *testing.T) {
+	for _, c := range []struct {
+		name, cities  string
+		voters        int
+		staying, want []table.MemberID
+	}{
+		{"a fourth voter would cost a site", "fra lon par fra", 5, []table.MemberID{1, 2, 3}, []table.MemberID{1, 2, 3}},
+		{"two more do not", "fra lon par fra lon", 5, []table.MemberID{1, 2, 3}, []table.MemberID{1, 2, 3, 4, 5}},
+		{"one site has nothing to lose", "fra fra fra fra", 5, []table.MemberID{1, 2, 3}, []table.MemberID{1, 2, 3, 4}},
+		{"the new member is not measured", "fra lon par new", 5, []table.MemberID{1, 2, 3}, []table.MemberID{1, 2, 3}},
+		{"a lost voter is replaced", "fra lon fra par", 3, []table.MemberID{1, 2}, []table.MemberID{1, 2, 4}},
+		{"one is too many", "fra lon fra par", 3, []table.MemberID{1, 2, 3, 4}, []table.MemberID{1, 2, 4}},
+	} {
+		if got := topologyOf(c.cities, c.voters, nil).fill(c.staying); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestPlacerWaits(t *testing.T) {
+	const alice = "ams jnb nyc sao sfo sin"
+	slow, good := led(2, 1, 2, 3, 4, 5), led(3, 1, 2, 3, 4, 5)
+	unsafe := topologyOf("fra fra fra lon lon par", 5, nil)
+	unhealthy := newTopology(unsafe.candidates, nil, 5)
 	var p placer
 	now := time.Unix(1_700_000_000, 0)
 	for i, c := range []struct {
-		pass    time.Duration
-		chosen  placement
-		changes bool
+		pass     time.Duration
+		topology topology
+		present  placement
+		changes  bool
 	}{
-		{0, a, false},
-		{placeAfter - time.Second, a, false},
-		{time.Second, b, false},
-		{placeAfter - time.Second, present, false},
-		{time.Second, b, false},
-		{placeAfter, b, true},
+		{0, topologyOf(alice, 5, nil), slow, false},
+		{placeAfter - time.Second, topologyOf(alice, 5, nil), good, false},
+		{time.Second, topologyOf(alice, 5, nil), slow, false},
+		{placeAfter - time.Second, topologyOf(alice, 5, nil), slow, false},
+		{time.Second, topologyOf(alice, 5, nil), slow, true},
+		{time.Second, topologyOf(alice, 5, nil), good, false},
+		{time.Second, unsafe, good, false},
+		{repairAfter - 2*time.Second, unsafe, good, false},
+		{time.Second, unhealthy, good, false},
+		{time.Second, unsafe, good, true},
 	} {
 		now = now.Add(c.pass)
-		p.observe(present, c.chosen, placeAfter, now)
-		if goal := p.goal.Load(); (goal != nil) != c.changes || goal != nil && !goal.equal(c.chosen) {
+		p.observe(c.topology, c.present, placeAfter, now)
+		if goal := p.goal.Load(); (goal != nil) != c.changes {
 			t.Errorf("step %d: the goal is %v", i, goal)
 		}
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -10,8 +11,11 @@ import (
 )
 
 const (
-	// placeAfter is how long the same placement must have been clearly better before the leader changes to it.
+	// placeAfter is how long another placement must have been clearly better before the leader changes to it.
 	placeAfter = 10 * time.Minute
+	// repairAfter is the same for a safer one. Pauses of less than repairGap do not count, as after one late answer of a voter.
+	repairAfter = time.Minute
+	repairGap   = 30 * time.Second
 	// placeSoonAfter is the same in a cluster that is being set up: the present placement then has no merit, and is an accident of the
 	// order of the joins or of a restart of Raft.
 	placeSoonAfter = 20 * time.Second
@@ -21,30 +25,92 @@ const (
 
 // placer decides at the leader when the cluster changes to a better placement. Autopilot then changes the votes, and the leader hands over.
 type placer struct {
-	// goal is the placement to which the cluster is changing, or nil. Any goroutine may read it.
-	goal atomic.Pointer[placement]
+	// goal is the step that the cluster is taking, or nil. Any goroutine may read it.
+	goal atomic.Pointer[step]
 
 	// The following belong to the goroutine of [Membership.Run].
-	better placement // the zero value: the present placement is good
-	since  time.Time
+	target step      // where the steps lead; zero: the cluster is not changing
+	since  time.Time // since when there has been a better placement; zero: there is none
+	unsafe time.Time // when there last was a safer one
 }
 
-// observe takes the present placement and the one that the cluster should have.
-func (p *placer) observe(present, chosen placement, patience time.Duration, now time.Time) {
+// step is a placement, and why the cluster changes to it.
+type step struct {
+	placement
+	reason string
+}
+
+// observe takes what the leader can choose from, and sets the goal. A placement that is only faster must have been better for the time in
+// patience. It need not be the same one all that time, because jitter decides among equal ones.
+func (p *placer) observe(t topology, present placement, patience time.Duration, now time.Time) {
+	if p.advance(t, present, now) {
+		return
+	}
+	if len(present.voters) > t.maxVoters { // autopilot is changing their number
+		p.forget()
+		return
+	}
+	chosen := t.choose(present)
+	motive := t.motiveFor(chosen, present)
 	switch {
+	case chosen.equal(present) && now.Sub(p.unsafe) < repairGap:
+		return
 	case chosen.equal(present):
 		p.forget()
-	case !chosen.equal(p.better):
-		p.forget()
-		p.better, p.since = chosen, now
-	case now.Sub(p.since) >= patience:
-		p.goal.Store(&chosen)
+		return
+	case motive == forSafety:
+		p.unsafe, patience = now, min(patience, repairAfter)
+	}
+	if p.since.IsZero() {
+		p.since = now
+	}
+	if now.Sub(p.since) >= patience {
+		p.target, p.since = step{chosen, t.reasonFor(motive, chosen, present)}, now
+		p.advance(t, present, now)
 	}
 }
 
+// advance sets the next step towards the target, and reports whether there is one.
+func (p *placer) advance(t topology, present placement, now time.Time) bool {
+	if p.target.leader == 0 {
+		return false
+	}
+	goal, isStuck := p.goal.Load(), now.Sub(p.since) > 2*placeAfter
+	switch {
+	case isStuck || p.target.equal(present) || !t.allows(p.target.placement):
+	case goal != nil && !goal.equal(present):
+		if t.allows(goal.placement) {
+			return true
+		}
+	default:
+		if next := t.stepTowards(p.target.placement, present); next.leader != 0 {
+			p.goal.Store(&step{next, p.target.reason})
+			return true
+		}
+	}
+	p.forget()
+	return false
+}
+
 func (p *placer) forget() {
-	p.better = placement{}
+	p.target, p.since, p.unsafe = step{}, time.Time{}, time.Time{}
 	p.goal.Store(nil)
+}
+
+// reasonFor explains a change in the audit log.
+func (t topology) reasonFor(m motive, next, present placement) string {
+	before, after := t.rate(present), t.rate(next)
+	switch {
+	case m == forOperator:
+		return "rootctl leader prefer names another leader"
+	case after.sites > before.sites && before.sites == 0:
+		return "the loss of one site would have ended the quorum"
+	case after.sites > before.sites:
+		return fmt.Sprintf("the loss of %d sites would have ended the quorum", before.sites+1)
+	case after.areas > before.areas:
+		return fmt.Sprintf("the loss of all members within %v of one would have ended the quorum", areaRTTs[before.areas])
+	}
+	return fmt.Sprintf("a change takes %d ms instead of %d ms", after.write.Milliseconds(), before.write.Milliseconds())
 }
 
 // wants reports whether the goal has a server as a voter.
@@ -55,46 +121,40 @@ func (p *placer) wants(server string) bool {
 
 // place looks for a better placement, and returns the member to which this one should hand over now, or "".
 func (m *Membership) place() (successor string) {
-	t, present := m.survey()
-	placer := &m.pilot.placer
-	if goal := placer.goal.Load(); goal != nil {
-		isStuck := time.Since(placer.since) > 2*placeAfter
-		if !goal.equal(present) && t.allows(*goal) && !isStuck {
-			return successorFor(*goal, present)
-		}
-		placer.forget()
-	}
-	if len(present.voters) != min(t.maxVoters, len(t.candidates)) { // autopilot is changing their number
-		placer.forget()
+	t, present := survey(m.opts.View.State(), fsm.ServerMember(m.opts.Replica.opts.ID), m.pilot.status())
+	if len(present.voters) == 0 { // autopilot has not looked yet
 		return ""
 	}
-	placer.observe(present, t.choose(present), m.patience(), time.Now())
+	m.pilot.placer.observe(t, present, m.patience(), time.Now())
+	if goal := m.pilot.placer.goal.Load(); goal != nil {
+		return successorFor(goal.placement, present)
+	}
 	return ""
 }
 
-// survey returns what this leader can choose from, and the present placement. While a voter is unhealthy, it leaves out the round trips,
-// so that only the operator's priorities count: autopilot replaces that voter, or it comes back.
-func (m *Membership) survey() (topology, placement) {
-	state := m.opts.View.State()
-	t := topology{trips: roundTripsOf(state), maxVoters: state.Settings.Voters}
-	present := placement{leader: fsm.ServerMember(m.opts.Replica.opts.ID)}
-	for _, s := range m.pilot.status() {
-		id, wish := fsm.ServerMember(s.id), m.opts.desired(s.id)
+// survey returns what a leader can choose from, and the present placement. While a voter is unhealthy, it leaves out the round trips,
+// so that only the operator's priorities count: autopilot replaces that voter, or it comes back. A drained member gets no new vote.
+func survey(state *fsm.State, leader table.MemberID, servers []serverStatus) (topology, placement) {
+	trips := roundTripsOf(state)
+	var candidates []candidate
+	present := placement{leader: leader}
+	for _, s := range servers {
+		id, wish := fsm.ServerMember(s.id), desiredIn(state, s.id)
 		if s.voter {
 			present.voters = append(present.voters, id)
 		}
 		switch {
-		case s.healthy && wish.vote != fsm.VoteStandby:
-			t.candidates = append(t.candidates, wish.candidate(s.id))
+		case s.healthy && wish.vote != fsm.VoteStandby && (s.voter || !wish.drains):
+			candidates = append(candidates, wish.candidate(s.id))
 		case s.voter:
-			t.candidates, t.trips = append(t.candidates, candidate{id: id}), nil
+			candidates, trips = append(candidates, candidate{id: id, site: wish.site}), nil
 		}
 	}
-	return t, present
+	return newTopology(candidates, trips, state.Settings.Voters), present
 }
 
 func (d desired) candidate(server string) candidate {
-	return candidate{id: fsm.ServerMember(server), mustVote: d.vote == fsm.VoteAlways, mayLead: d.leads(), priority: d.priority}
+	return candidate{id: fsm.ServerMember(server), mustVote: d.vote == fsm.VoteAlways, mayLead: d.leads(), priority: d.priority, site: d.site}
 }
 
 // compareAsLeaders returns a comparison of voters that puts the best leader first. It is for a leader that must hand over.
@@ -124,7 +184,7 @@ func (t topology) allows(p placement) bool {
 		}
 		found += bit(votes)
 	}
-	return found == len(p.voters) && found == min(t.maxVoters, len(t.candidates))
+	return found == len(p.voters) && found <= t.maxVoters
 }
 
 // successorFor returns the leader of a goal as soon as only the present leader is in the way: it cannot take its own vote.

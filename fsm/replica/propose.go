@@ -43,7 +43,8 @@ func (r *Replica) Apply(ctx context.Context, entry []byte) (fsm.Response, error)
 	if err := r.check.Check(entry); err != nil {
 		return fsm.Response{}, NotAppended(fmt.Errorf("refuse to log an entry: %w", err))
 	}
-	fsm.Stamp(entry, r.entryTime(ctx))
+	ms := r.entryTime(ctx)
+	r.opts.FSM.View().State().Stamp(entry, ms)
 	timeout := enqueueTimeout
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(min(timeout, time.Until(d)), time.Millisecond)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -34,6 +35,12 @@ func roundTripsOf(st *fsm.State) roundTrips {
 
 func (t roundTrips) between(a, b table.MemberID) time.Duration {
 	return max(t[[2]table.MemberID{a, b}], t[[2]table.MemberID{b, a}])
+}
+
+// shortest returns the shorter of the two reports about a pair. A delay can only make members seem farther apart than they are.
+func (t roundTrips) shortest(a, b table.MemberID) time.Duration {
+	there, back := t[[2]table.MemberID{a, b}], t[[2]table.MemberID{b, a}]
+	return cmp.Or(min(there, back), there, back)
 }
 
 // toNearest returns the round trip within which a member reaches n of the voters, itself included.

@@ -7,11 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/safefs"
 )
 
 // Salvage is [Examine] for a damaged replica. It applies what is intact: the newest snapshot that can be restored, and the entries after it
-// up to the first one that is damaged or missing. Everything after that is lost. It writes nothing to the log.
+// up to the first one that is damaged or missing. Everything after that is lost. An entry that is too new is an
+// error. It writes nothing to the log.
 func Salvage(o Options) (*Survey, error) {
 	o = o.withDefaults()
 	mark, _ := readHighWater(o.Dir)
@@ -31,14 +33,29 @@ func Salvage(o Options) (*Survey, error) {
 		if readEntry(log, survey.Last+1, entry) != nil {
 			break
 		}
+		if isMalformed(entry) {
+			break
+		}
 		if changesState(entry) {
 			o.FSM.Apply(entry)
+		}
+		if err := o.FSM.Halted(); err != nil {
+			return nil, err
 		}
 		survey.Last, survey.Term = entry.Index, max(survey.Term, entry.Term)
 	}
 	survey.Committed = min(survey.Last, max(survey.Snapshot, mark.Commit))
 	survey.Servers = o.FSM.View().State().Voters.Servers
 	return survey, nil
+}
+
+// isMalformed reports whether an entry has the right checksum, but a content that no version writes.
+func isMalformed(entry *raft.Log) bool {
+	if entry.Type != raft.LogCommand {
+		return false
+	}
+	_, err := fsm.Decode(entry.Data)
+	return errors.Is(err, fsm.ErrMalformed)
 }
 
 // checkReadable accepts a database that can be read in part.

@@ -193,8 +193,11 @@ func ReportDiffers(logged, now *fsm.HealthReport) bool {
 // ProbesDiffer is [ReportDiffers] for the probes of the reports.
 func ProbesDiffer(logged, now []fsm.Probe) bool {
 	const rttNoise = 2000 // µs
+	inSite := uint32(scaled(siteRTT, narrower).Microseconds())
 	return !slices.EqualFunc(logged, now, func(p, q fsm.Probe) bool {
-		return p.Member == q.Member && p.Asked == q.Asked && p.Answered == q.Answered && difference(p.RTT, q.RTT) <= rttNoise+p.RTT/10
+		showsSite := q.RTT != 0 && q.RTT <= inSite && p.RTT > inSite // a site is smaller than the noise
+		sameTrip := !showsSite && difference(p.RTT, q.RTT) <= rttNoise+p.RTT/10
+		return p.Member == q.Member && p.Asked == q.Asked && p.Answered == q.Answered && sameTrip
 	})
 }
 

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, er
 		return w, w.readArchive(ctx, d, o.Archive)
 	case o.Salvage:
 		w.survey, err = replica.Salvage(replica.Options{Dir: d.RaftDir(), FSM: w.fsm})
-		return w, err
+		return w, explainTooNew(d, err)
 	}
 	from := "BACKUP"
 	if datadir.HasBackups(d.Path) {
@@ -63,10 +64,27 @@ func (o MemberOptions) readLog(d *datadir.Dir) (w *work, err error) {
 	log := replica.Options{Dir: d.RaftDir(), ID: d.Meta.Member.String(), FSM: w.fsm}
 	log.MustExist, log.Reached = d.LogEvidence(o.BackedUp)
 	w.survey, err = replica.Examine(log)
-	if errors.As(err, &w.damage) {
+	halted := w.fsm.Halted()
+	switch {
+	case errors.As(err, &w.damage):
 		return w, nil
+	case err == nil && errors.Is(halted, fsm.ErrMalformed):
+		w.damage = &replica.Damage{Path: d.RaftDir(), Err: fmt.Errorf("%w: %w", replica.ErrDamaged, halted), Committed: w.survey.Committed}
+		w.fsm, err = fsm.New(fsm.Options{})
+		return w, err
 	}
-	return w, err
+	return w, explainTooNew(d, cmp.Or(err, halted))
+}
+
+// explainTooNew adds a hint to the error for a log that needs a later version.
+func explainTooNew(d *datadir.Dir, err error) error {
+	if !errors.Is(err, fsm.ErrTooNew) {
+		return err
+	}
+	return &datadir.Error{
+		Path: d.Path, Err: err, Why: "has a log that is too new for this program: " + err.Error(),
+		Fix: "the log is not damaged, and nothing was changed: use the rootctl of the version that this member has run",
+	}
 }
 
 // readArchive takes the state from an archive of the directory's cluster.

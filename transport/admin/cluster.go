@@ -213,9 +213,10 @@ type Member struct {
 	Drain        string           `json:"drain,omitempty"`    // see [Drain.State]
 	LogGone      bool             `json:"log_gone,omitempty"` // it lost its log and waits for rootctl member readmit
 	Role         string           `json:"role"`
-	Vote         string           `json:"vote"`     // as chosen: auto, voter, standby
-	Priority     uint8            `json:"priority"` // the voter with the highest priority should lead
-	Weight       int              `json:"weight"`   // for steering, in percent of a usual member; 0: the rootd is too old to say
+	Vote         string           `json:"vote"`           // as chosen: auto, voter, standby
+	Priority     uint8            `json:"priority"`       // the voter with the highest priority should lead
+	Weight       int              `json:"weight"`         // for steering, in percent of a usual member; 0: the rootd is too old to say
+	Site         string           `json:"site,omitempty"` // as an operator has named it; it needs feature level 7
 	Version      string           `json:"version"`
 	Feature      uint16           `json:"feature"`
 	Address      string           `json:"address"` // host:port of its cluster port, "" = none

@@ -12,7 +12,7 @@ import (
 const (
 	// maxStateFormat is the newest format of a state that this version reads. Package fsm defines the formats; a test in
 	// cmd/internal/rootctl compares the two.
-	maxStateFormat = 7
+	maxStateFormat = 8
 
 	// legacyStateFormat is the limit of a [Client] from before the parameter max_format. It never changes. The clients of feature
 	// levels 3 and 4 send the same bytes, so a lower limit for the first would also refuse the second.

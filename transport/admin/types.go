@@ -51,6 +51,7 @@ type Status struct {
 	// They are not in Problems, because a problem stops a rolling upgrade.
 	Notices     []string `json:"notices,omitzero"`
 	MembersDown []string `json:"members_down,omitzero"` // names
+	Sites       []Site   `json:"sites,omitzero"`
 	// Backups is what is wrong with the backups of the cluster, one sentence each.
 	Backups []string `json:"backups,omitzero"`
 	// Restorable is the best copy that would survive the cluster; nil: there is none.

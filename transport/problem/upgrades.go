@@ -28,6 +28,11 @@ var (
 		Fix:  "When you no longer need to go back, run rootctl upgrade finalize.",
 		Page: "upgrades.md#feature-levels", Fields: StatusNotices | MembersNotices,
 	})
+	RootctlTooOld = declare(Kind{
+		Code: "rootctl-too-old", Severity: Warning, Title: "The rootctl of this server is too old for its data",
+		Fix:  "Install the package of the version that runs, or copy rootctl from its archive.",
+		Page: "upgrades.md#rootctl", Local: true,
+	})
 	UpgradeWaiting = declare(Kind{
 		Code: "upgrade-waiting", Severity: Info, Title: "This cluster waits to follow an upgrade",
 		Fix:  "Wait. It follows when the other cluster has been healthy for long enough.",

@@ -312,7 +312,10 @@ func (q *Request) applyPiece(m *Moment, chain *chain, p *piece, deltas []fsm.Del
 		if !q.At.IsZero() && deltas[i].Time > q.At.UnixMilli() {
 			return true, nil
 		}
-		if err := m.FSM.Advance(&deltas[i]); err != nil {
+		switch err := m.FSM.Advance(&deltas[i]); {
+		case errors.Is(err, fsm.ErrTooNew):
+			return true, p.tooNew(err)
+		case err != nil:
 			return true, q.gap(m, fmt.Errorf("%s: %w", p.name(), err))
 		}
 		m.Changes++

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 )
 
@@ -149,7 +150,19 @@ func (p *piece) read(ctx context.Context, s agent.Store, key records.Key) ([]fsm
 	if err != nil {
 		return nil, err
 	}
-	return fsm.ReadDeltas(text)
+	deltas, err := fsm.ReadDeltas(text)
+	if errors.Is(err, fsm.ErrTooNew) {
+		return nil, p.tooNew(err)
+	}
+	return deltas, err
+}
+
+// tooNew returns the error for a piece that needs a later version. It is no gap, because giving up its changes is never the remedy.
+func (p *piece) tooNew(why error) error {
+	return &snapshot.Error{
+		Err: snapshot.ErrTooNew, Why: fmt.Sprintf("%s: %v", p.name(), why),
+		Fix: "the backup is not damaged: use the rootctl of the version that the cluster has run",
+	}
 }
 
 // readAhead is how many pieces are read at the same time.

@@ -147,7 +147,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	if self, ok := state.Member(a.ID()); ok {
 		st.Drain = cluster.DrainName(self.Drain)
 	}
-	st.Ready = m.isReady()
+	st.Ready, st.Sites = m.isReady(), cluster.DescribeSites(state)
 	problems, restorable := m.problemsAndBackup(ctx)
 	setProblems(st, problems)
 	st.Restorable, st.Upstream = restorable, m.upstream.Status()

@@ -19,7 +19,7 @@ import (
 func newMember(e *env) *cobra.Command {
 	return group("member", "Manage the members of the cluster",
 		"MEMBER is a name or an ID.", newMemberList(e), newMemberShow(e), newMemberRemove(e), newMemberPromote(e), newMemberDemote(e), newMemberAuto(e),
-		newMemberDrain(e), newMemberUndrain(e), newMemberReadmit(e), newMemberWeight(e))
+		newMemberDrain(e), newMemberUndrain(e), newMemberReadmit(e), newMemberWeight(e), newMemberSite(e))
 }
 
 func newMemberList(e *env) *cobra.Command {
@@ -140,6 +140,7 @@ func (e *env) printMember(m *admin.Member) {
 		"status", statusText(m) + ", last report " + ago(e.now(), m.LastReport),
 		"role", orDash(m.Role) + voteWanted(m),
 		"weight", weightText(m),
+		"site", m.Site,
 		"version", fmt.Sprintf("%s, feature level %d", orDash(m.Version), m.Feature),
 		"address", orDash(m.Address),
 		"joined", stamp(m.Joined),

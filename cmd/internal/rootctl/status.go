@@ -80,6 +80,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"member", fmt.Sprintf("%s, %s, up %s, pid %d", s.Name, strings.TrimSpace(state+" "+s.Drain), span(seconds(s.Uptime)), s.PID),
 		"version", version,
 		"cluster", strings.TrimSpace(s.Cluster.Name+" "+s.Cluster.ID)+", "+members+epoch,
+		"sites", admin.DescribeSites(s.Sites),
 		"second cluster", describePartner(s.Partner),
 		"upstream", describeUpstream(s.Upstream),
 		"backups", describeRestorable(s.Restorable),

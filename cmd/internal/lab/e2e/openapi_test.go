@@ -171,6 +171,7 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 		{"PATCH /v1/settings", `{"settings": [{"key": "{key}", "value": ""}]}`},
 		{"POST /v1/backups/drills", `{"at": "2026-01-02T03:04:05Z"}`},
 		{"PUT /v1/members/{member}/weight?percent=50", ""},
+		{"PUT /v1/members/{member}/site?site=ams", ""},
 		{"DELETE /v1/members/{member}?dry_run=1&force=1&alone=1", ""},
 		{"POST /v1/upgrade", `{"id": "0123456789abcdef", "kind": "restart", "dry_run": true}`},
 		{"POST /v1/operation", `{"id": "0123456789abcdef", "phase": "begin", "kind": "restart", "by": "ann", "text": "restart"}`},
