@@ -169,6 +169,14 @@ weather: ## Run two clusters of six through loss, queues and dead links in virtu
 disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1]
 	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)
 
+.PHONY: sites
+sites: ## Place the voters of random clusters with joins, failures and jitter: no change may lower what is survived [CLUSTERS=10000] [SEED=1]
+	@$(TEST) ./fsm/replica -timeout 0 -run TestRandomClusters -sites.clusters $(or $(CLUSTERS),10000) -sites.seed $(or $(SEED),1)
+
+.PHONY: kill-writes
+kill-writes: ## Kill join, restore and recover at each write to the disk, and run them again
+	@$(TEST) ./cmd/internal/rootctl -timeout 1h -v -run TestJobsKilledAtEachWrite
+
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
 	$(GO) run ./cmd/internal/lab/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)

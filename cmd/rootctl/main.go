@@ -9,5 +9,6 @@ import (
 )
 
 func main() {
+	rootctl.Follow()
 	rootctl.Main()
 }

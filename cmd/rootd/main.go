@@ -6,8 +6,12 @@ import (
 	_ "golang.org/x/crypto/x509roots/fallback" // for machines without certificates, which backups to S3 need
 
 	"github.com/rootd/rootd/cmd/internal/daemon"
+	"github.com/rootd/rootd/cmd/internal/rootctl"
 )
 
 func main() {
+	if rootctl.IsCalled() { // by the installed rootctl, after an upgrade
+		rootctl.Main()
+	}
 	daemon.Main()
 }

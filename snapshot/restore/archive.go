@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// ArchiveOptions configure [FromArchive]. Progress, Adjust, Check, Serves, Search and the secrets are optional.
+// ArchiveOptions configure [FromArchive]. Progress, the secrets and all fields from Adjust on are optional.
 type ArchiveOptions struct {
 	Path string // of the archive
 	// Key returns the key that opens the secrets of the archive. It is called only if there are any.
@@ -43,6 +43,10 @@ type ArchiveOptions struct {
 	// Serves reports whether a root answers clients at an endpoint. It finds members whose cluster port is closed to this machine.
 	Serves func(context.Context, vl1.Identity, netip.AddrPort) bool
 	Search Search
+	// Complete adds files to the data directory just before it becomes that of a member, which has only its path and its identity yet.
+	Complete func(*datadir.Dir) error
+	// Request, if not empty, is for [datadir.Joining.KeepOpen].
+	Request string
 }
 
 // Founding describes the first member of a restored cluster: planned by [FromArchive], or written by [Archive.Found].
@@ -278,6 +282,9 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	}); err != nil {
 		return nil, err
 	}
+	if err := a.complete(j, now); err != nil {
+		return nil, err
+	}
 	d, err := j.Finish(datadir.Joined{
 		Name: a.self.name, Address: a.self.address, Endpoints: slices.Clone(a.self.endpoints), ClusterName: st.Cluster.Name,
 		Keys: pki.Keys{Credential: c, Bundle: bundle}, Authority: s.Authority, Identity: s.Identity, Planet: planet, PlanetKey: s.PlanetKey,
@@ -288,6 +295,18 @@ func (a *Archive) Found() (_ *Founding, err error) {
 	}
 	a.plan.Next, a.plan.Done = next.String(), true
 	return a.plan, d.Close()
+}
+
+func (a *Archive) complete(j *datadir.Joining, now time.Time) error {
+	if a.o.Request != "" {
+		if err := j.KeepOpen(a.secrets.Authority.Cluster(), a.o.Request, now); err != nil {
+			return err
+		}
+	}
+	if a.o.Complete == nil {
+		return nil
+	}
+	return a.o.Complete(&datadir.Dir{Path: j.Path, Identity: a.secrets.Identity})
 }
 
 // withPath adds the file name to an error, and keeps its hint.

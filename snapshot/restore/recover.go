@@ -26,7 +26,8 @@ type MemberOptions struct {
 	// Adjust returns commands with which the new epoch begins. It may be nil.
 	Adjust func(*fsm.State) []fsm.Command
 	Search Search
-	// Confirm gets the plan before [FromMember] writes anything, and may refuse it. It may be nil.
+	// Confirm gets the plan before [FromMember] writes anything, and may refuse it. The plan is then made again, and if it
+	// is not the same, Confirm gets the new one. It may be nil.
 	Confirm func(*Recovery) error
 
 	// The following are for a member whose log is damaged.
@@ -167,8 +168,6 @@ func (w *work) checkState(d *datadir.Dir) error {
 	st := w.fsm.View().State()
 	_, isMember := st.Member(table.MemberID(d.Meta.Member))
 	switch {
-	case st.Halted != "":
-		return refuse(fs.ErrInvalid, "has a log that cannot be applied: "+st.Halted, "use the version of rootd that wrote it")
 	case !st.Cluster.Bootstrapped():
 		return refuse(fs.ErrInvalid, "has an empty log", "recover from another member, or from a backup: rootctl init --from; "+
 			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
@@ -216,15 +215,28 @@ func (o MemberOptions) gathering(d *datadir.Dir, w *work) *gathering {
 	return g
 }
 
-func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, error) {
-	w, err := o.examine(ctx, d)
-	if err != nil {
-		return nil, err
-	}
-	if o.Confirm != nil {
+// confirmed returns a recovery that was planned after the operator has agreed to it.
+func (o MemberOptions) confirmed(ctx context.Context, d *datadir.Dir) (*work, error) {
+	var agreed *Recovery
+	for {
+		w, err := o.examine(ctx, d)
+		if err != nil || o.Confirm == nil {
+			return w, err
+		}
+		if agreed != nil && SamePlan(agreed.Plan, w.plan.Plan, agreed.Others, w.plan.Others) {
+			return w, nil
+		}
 		if err := o.Confirm(w.plan); err != nil {
 			return nil, err
 		}
+		agreed = w.plan
+	}
+}
+
+func (o MemberOptions) recover(ctx context.Context, d *datadir.Dir) (*Recovery, error) {
+	w, err := o.confirmed(ctx, d)
+	if err != nil {
+		return nil, err
 	}
 	now, st := o.Now(), w.fsm.View().State()
 	next := w.before.Next(now)

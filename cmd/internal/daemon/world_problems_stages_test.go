@@ -381,6 +381,7 @@ func upgradeStages() map[*problem.Kind]stage {
 			return l.leader().host
 		}),
 		problem.UpgradeNotFinalized:   injected("events about problems need a finalized upgrade, and no later feature level exists"),
+		problem.RootctlTooOld:         injected(needsProcess),
 		problem.UpgradeWaiting:        injected(needsProcess),
 		problem.UpgradeNotFollowed:    injected(needsProcess),
 		problem.UpgradeCatchUpFailing: injected(needsProcess),

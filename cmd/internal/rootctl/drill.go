@@ -225,10 +225,8 @@ func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) 
 		e.note("scheduled drills are off")
 		return nil
 	}
-	program, err := os.Executable()
-	if err != nil {
-		return err
-	}
+	program := installedRootctl()
+	var err error
 	paths := []*string{&e.dataDir, &o.keyFile, &o.passphraseFile, &o.identity, &o.ca, &o.rootd, &o.dir, &o.source.store.credentials}
 	if kindOf(where) <= directoryStore {
 		paths = append(paths, &where)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
@@ -34,6 +35,9 @@ type initFrom struct {
 	unattended    string   // identifies the settings of the rootd that runs this command
 	formerMembers []string // addresses
 	isDrill       bool
+
+	request   string           // identifies what the operator has asked for
+	endpoints []netip.AddrPort // once they are chosen
 }
 
 func (o *initFrom) flags(c *cobra.Command) {
@@ -65,8 +69,10 @@ func (o *initFrom) given() bool {
 
 // restored is the plan or the result of init --from.
 type restored struct {
-	planShown bool // before the question, so the result does not repeat it
-	sources   *recovery.Restore
+	planShown   bool // before the question, so the result does not repeat it
+	sources     *recovery.Restore
+	upgrades    string // a sentence about the keys for upgrades
+	upgradesErr error  // why they are missing; that must not undo the restore
 
 	*restore.Founding
 	beyondState
@@ -90,6 +96,10 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if o.cluster != "" && kindOf(o.from.path) == archiveFile {
 		return usageError("--cluster cannot be used with --from FILE: the backup has the name")
 	}
+	o.from.request = fmt.Sprintf("%q at %q in history %q of cluster %q", o.from.path, o.from.source.at, o.from.source.history, o.cluster)
+	if !o.from.dryRun && datadir.OpenRestore(e.dataDir) == o.from.request {
+		return e.completeRestore(ctx, &o)
+	}
 	if err := datadir.CheckRestore(e.dataDir); err != nil {
 		return err
 	}
@@ -99,24 +109,12 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	}
 	o.from.source.cluster = o.cluster
 	o.from.unseal.root, o.from.unseal.hasFiles = given.Identity, given.Identity != nil && given.Authority != nil
-	source, err := e.archiveForNewCluster(ctx, o.from.path, &o.from.source, &o.from.unseal)
-	if err != nil {
-		return err
-	}
-	defer source.remove()
-	archive, out, err := e.planRestore(ctx, &o, source, given)
+	archive, out, err := e.confirmedRestore(ctx, &o, given)
 	if err != nil {
 		return err
 	}
 	if o.from.dryRun {
 		return e.showFounding(out)
-	}
-	if !o.from.yes {
-		e.printFounding(out)
-		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", out.ClusterName); err != nil {
-			return err
-		}
-		out.planShown = true
 	}
 	if o.from.unattended != "" {
 		if err := out.sources.Claim(ctx, out.Plan); err != nil {
@@ -126,31 +124,77 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if _, err := archive.Found(); err != nil {
 		return err
 	}
+	if out.upgradesErr != nil {
+		return out.upgradesErr
+	}
+	e.note("upgrades: this member %s", out.upgrades)
+	e.noteWebPort()
+	if o.start.on {
+		var d *datadir.Dir
+		if d, err = datadir.Read(e.dataDir); err == nil {
+			err = e.startRestored(ctx, d, out)
+		}
+	}
+	return errors.Join(e.showFounding(out), err, datadir.EndRestore(e.dataDir))
+}
+
+// completeRestore does what is left of a restore that was interrupted after it had written the data directory.
+func (e *env) completeRestore(ctx context.Context, o *initOptions) error {
 	d, err := datadir.Read(e.dataDir)
 	if err != nil {
 		return err
 	}
-	if err := d.RecordEndpoints(d.Meta.Endpoints, len(o.endpoints) == 0); err != nil {
-		return err
-	}
-	upgrades, err := e.trustAfterRestore(&out.beyondState, &o.upgradeKey, d)
-	if err != nil {
-		return err
-	}
-	e.note("upgrades: this member %s", upgrades)
-	e.noteWebPort()
+	e.note("an interrupted restore is completed")
+	out := &restored{Founding: &restore.Founding{
+		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: d.Meta.ClusterLabel(), Root: d.Identity.Address.String(), Name: d.Meta.Name,
+		Member: uint16(d.Meta.Member), Address: d.Meta.Address, Next: d.Keys.Credential.Self().Epoch.String(), Done: true,
+	}}
 	if o.start.on {
 		err = e.startRestored(ctx, d, out)
 	}
-	return errors.Join(e.showFounding(out), err)
+	return errors.Join(e.print(out, nil, func() { e.printRestored(out) }), err, datadir.EndRestore(e.dataDir))
+}
+
+// confirmedRestore returns a restore that was planned after the operator has agreed to it.
+func (e *env) confirmedRestore(ctx context.Context, o *initOptions, given snapshot.Secrets) (*restore.Archive, *restored, error) {
+	var agreed *restored
+	for {
+		source, err := e.archiveForNewCluster(ctx, o.from.path, &o.from.source, &o.from.unseal)
+		if err != nil {
+			return nil, nil, err
+		}
+		o.from.source.at = source.Moment // "5m ago" must not move while the operator reads
+		archive, out, err := e.planRestore(ctx, o, source, given)
+		source.remove()
+		if err != nil || o.from.yes || o.from.dryRun {
+			return archive, out, err
+		}
+		if agreed != nil && restore.SamePlan(agreed.Plan, out.Plan, agreed.Others, out.Others) {
+			out.planShown = true
+			return archive, out, nil
+		}
+		if agreed != nil {
+			e.note(planHasChanged)
+		}
+		e.printFounding(out)
+		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", out.ClusterName); err != nil {
+			return nil, nil, err
+		}
+		agreed = out
+	}
 }
 
 // planRestore reads and verifies the archive.
 func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, given snapshot.Secrets) (*restore.Archive, *restored, error) {
-	endpoints, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, source.seenAs, &o.second, e.terminal() && !o.from.yes)
-	if err != nil {
-		return nil, nil, err
+	if o.from.endpoints == nil {
+		asks := e.terminal() && !o.from.yes
+		chosen, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, source.seenAs, &o.second, asks)
+		if err != nil {
+			return nil, nil, err
+		}
+		o.from.endpoints = chosen
 	}
+	endpoints := o.from.endpoints
 	line, out := e.newStatusLine(), new(restored)
 	defer line.done()
 	out.sources = &recovery.Restore{
@@ -177,6 +221,14 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 				out.Backups += " and " + policy.Store.Where
 			}
 			return append(commands, out.sources.FirstCommands(s, !o.from.force)...)
+		},
+		Request: o.from.request,
+		Complete: func(d *datadir.Dir) error {
+			if err := d.RecordEndpoints(endpoints, len(o.endpoints) == 0); err != nil {
+				return err
+			}
+			out.upgrades, out.upgradesErr = e.trustAfterRestore(&out.beyondState, &o.upgradeKey, d)
+			return nil
 		},
 		Check: func(archive *snapshot.Archive, s *fsm.State) error {
 			if source.From != "" {
@@ -290,19 +342,7 @@ func (e *env) showFounding(f *restored) error {
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return
 		}
-		e.printf("\nDone: the cluster is restored in %s, and this machine is its only member.\n\nNext:\n", f.DataDir)
-		if f.Running {
-			e.printStep(1, "rootd is running as the service "+e.instance.Unit()+". Check it:", e.commandLine("status"))
-		} else {
-			e.printStep(1, "Start rootd:", e.startCommand())
-		}
-		if f.Join != "" {
-			machines := plural(f.lostMembers()-1, "machine", "machines")
-			e.printf("  2. To add the other members again, run this command on %s, each with an empty data directory:\n\n", machines)
-			e.printf("  sudo rootctl join %s\n\n", f.Join)
-		} else {
-			e.printStep(2, addMembersStep, e.commandLine("token create"))
-		}
+		e.printRestored(f)
 		if f.Backups != "" {
 			e.printf("  3. Check that the backups go on, to %s: rootctl backup status\n", f.Backups)
 		} else {
@@ -310,6 +350,22 @@ func (e *env) showFounding(f *restored) error {
 		}
 		e.printRecoveryPlanetStep(4, &f.Planet)
 	})
+}
+
+func (e *env) printRestored(f *restored) {
+	e.printf("\nDone: the cluster is restored in %s, and this machine is its only member.\n\nNext:\n", f.DataDir)
+	if f.Running {
+		e.printStep(1, "rootd is running as the service "+e.instance.Unit()+". Check it:", e.commandLine("status"))
+	} else {
+		e.printStep(1, "Start rootd:", e.startCommand())
+	}
+	if f.Join != "" {
+		machines := plural(f.lostMembers()-1, "machine", "machines")
+		e.printf("  2. To add the other members again, run this command on %s, each with an empty data directory:\n\n", machines)
+		e.printf("  sudo rootctl join %s\n\n", f.Join)
+	} else {
+		e.printStep(2, addMembersStep, e.commandLine("token create"))
+	}
 }
 
 func (e *env) printFounding(f *restored) {
@@ -326,18 +382,19 @@ func (e *env) printFounding(f *restored) {
 	if f.Source != nil {
 		from = f.Source.describe()
 	}
+	e.printRecoveryPlan(f.Plan, f.sources)
+	e.printNotRestored(&f.beyondState)
+	e.printOthers(f.Others)
+	e.printf("\n")
 	e.fields(
 		"backup", from,
 		"cluster", f.ClusterName+" "+f.Cluster+", epoch "+f.Epoch,
 		"root", f.Root,
-		"devices", count(f.Peers),
+		"known devices", count(f.Peers),
 		"contents", f.Contents,
 		"verified", fmt.Sprintf("in %.1f s", f.Duration),
 		"member", fmt.Sprintf("%s, ID %d, %s", f.Name, f.Member, f.Address),
 		"planet", "world "+f.Planet.WorldID,
 		"signing key", key,
 	)
-	e.printRecoveryPlan(f.Plan, f.sources)
-	e.printNotRestored(&f.beyondState)
-	e.printOthers(f.Others)
 }

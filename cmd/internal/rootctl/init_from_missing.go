@@ -99,6 +99,9 @@ func (e *env) trustAfterRestore(b *beyondState, f *upgradeKeyFlag, d *datadir.Di
 		}
 	} else {
 		sentence = describeTrust(b.trust.Keys) + e.restoreSecretKey(b, d)
+		if err := e.trustAsRoot(b.trust.Keys); err != nil {
+			return "", err
+		}
 	}
 	if b.key == nil {
 		return sentence, b.trust.Save(d.Path)

@@ -230,7 +230,7 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 		return nil, err
 	}
 	e.noteWebPort()
-	return d, d.RecordEndpoints(r.Endpoints, len(o.endpoints) == 0)
+	return d, nil
 }
 
 // joinAndStore joins the cluster and writes the data directory.
@@ -259,6 +259,9 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, 
 	if !o.planShown {
 		e.noteClosedUDP(res.Plan)
 	}
+	if err := e.storeExtras(o, &r, res); err != nil {
+		return nil, err
+	}
 	var d *datadir.Dir
 	if root != nil {
 		d, err = e.foundCluster(j, root, cmp.Or(o.cluster, string(e.instance)), &r, res)
@@ -268,10 +271,17 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, 
 	if err != nil {
 		return nil, err
 	}
+	return d, d.Close() // rootd needs the lock
+}
+
+// storeExtras writes the files that a member could start without. They come first, because a second run leaves a complete directory alone.
+func (e *env) storeExtras(o *joinOptions, r *join.Options, res *join.Result) error {
 	if trust := o.upgradeKey.or(res.Offer.UpgradeKeys); len(trust.Keys) > 0 {
-		err = trust.Save(d.Path)
+		if err := errors.Join(trust.Save(e.dataDir), e.trustAsRoot(trust.Keys)); err != nil {
+			return err
+		}
 	}
-	return d, errors.Join(err, d.Close()) // rootd needs the lock
+	return (&datadir.Dir{Path: e.dataDir}).RecordEndpoints(r.Endpoints, len(o.endpoints) == 0)
 }
 
 // finishJoin writes the data directory of a member.

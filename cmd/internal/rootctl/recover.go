@@ -2,6 +2,7 @@ package rootctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -58,6 +59,9 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	if o.from == "" && o.source != (sourceOptions{}) {
 		return usageError("--at, --history and the flags of a store need --from BACKUP")
 	}
+	if datadir.IsRecovering(e.dataDir) && !o.dryRun {
+		return e.completeRecovery()
+	}
 	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {
 		return err
@@ -82,6 +86,9 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	var planShown bool
 	if !o.yes && !o.dryRun {
 		m.Confirm = func(plan *restore.Recovery) error {
+			if planShown {
+				e.note(planHasChanged)
+			}
 			planShown = true
 			e.printRecovery(plan, sources)
 			effect := "This removes all other members from the cluster."
@@ -106,6 +113,28 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 	return e.showRecovery(r)
 }
 
+// completeRecovery completes a recovery that was interrupted after its point of no return.
+func (e *env) completeRecovery() error {
+	d, err := datadir.OpenToRecover(e.dataDir)
+	if err != nil {
+		return err
+	}
+	e.note("an interrupted recovery is completed")
+	r := &restore.Recovery{
+		DataDir: d.Path, Cluster: d.Meta.Cluster, ClusterName: d.Meta.ClusterLabel(), Root: d.Identity.Address.String(), Name: d.Meta.Name,
+		Member: uint16(d.Meta.Member), Next: d.Keys.Credential.Self().Epoch.String(), Done: true,
+	}
+	return errors.Join(d.Close(), e.print(r, nil, func() {
+		e.printf("Done: %s is the only member of the cluster, in epoch %s.\n\nNext:\n", r.Name, r.Next)
+		e.printStepsAfterRecovery()
+	}))
+}
+
+func (e *env) printStepsAfterRecovery() {
+	e.printStep(1, "Start rootd:", e.startAgainCommand())
+	e.printStep(2, addMembersStep, e.commandLine("token create"))
+}
+
 const addMembersStep = "For each further member, create a token, and use it on a machine with an empty data directory:"
 
 func (e *env) showRecovery(r *restore.Recovery) error {
@@ -119,29 +148,29 @@ func (e *env) showRecovery(r *restore.Recovery) error {
 			e.printf(" The old log is in %s.", r.Kept)
 		}
 		e.printf("\n\nNext:\n")
-		e.printStep(1, "Start rootd:", e.startAgainCommand())
-		e.printStep(2, addMembersStep, e.commandLine("token create"))
+		e.printStepsAfterRecovery()
 		e.printRecoveryPlanetStep(3, &r.Planet)
 	})
 }
 
 func (e *env) printRecovery(r *restore.Recovery, sources *recovery.Restore) {
-	e.fields(
-		"cluster", r.ClusterName+" "+r.Cluster+", epoch "+r.Epoch,
-		"root", r.Root,
-		"survivor", fmt.Sprintf("%s, ID %d, %s", r.Name, r.Member, r.DataDir),
-		"devices", count(r.Peers),
-		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), exactStamp(r.Time)),
-		"contents", r.Contents,
-	)
+	e.printRecoveryPlan(r.Plan, sources)
 	if r.Damage != "" {
 		e.printf("! %s\n", r.Damage)
 	}
-	e.printRecoveryPlan(r.Plan, sources)
 	if n := r.Last - r.Committed; n > 0 {
 		e.printf("! %s at the end of the log may never have been committed; the cluster keeps them\n", plural(int(n), "entry", "entries"))
 	}
 	e.printOthers(r.Others)
+	e.printf("\n")
+	e.fields(
+		"cluster", r.ClusterName+" "+r.Cluster+", epoch "+r.Epoch,
+		"root", r.Root,
+		"survivor", fmt.Sprintf("%s, ID %d, %s", r.Name, r.Member, r.DataDir),
+		"known devices", count(r.Peers),
+		"log", fmt.Sprintf("ends at index %s, at %s", count(r.Last), exactStamp(r.Time)),
+		"contents", r.Contents,
+	)
 }
 
 // printRecoveryPlanetStep prints what the operator has to do for the clients.

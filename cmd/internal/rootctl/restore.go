@@ -90,7 +90,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 	if r.address != "" || r.rootdListens(ctx) {
 		return r.withRootd(ctx, args)
 	}
-	if datadir.CheckRestore(r.dataDir) != nil {
+	if datadir.CheckRestore(r.dataDir) != nil && (len(args) == 0 || datadir.OpenRestore(r.dataDir) == "") {
 		return r.onStoppedMember(ctx, args)
 	}
 	if len(args) == 0 {
@@ -153,6 +153,9 @@ func (r *restorer) onRunningSurvivor(ctx context.Context, args []string) error {
 }
 
 func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
+	if datadir.IsRecovering(r.dataDir) {
+		return r.delegate(r.survivor, "a stopped member", nil, "")
+	}
 	d, err := datadir.Inspect(r.dataDir)
 	if err != nil {
 		return backup.WithRestoreHint(err, r.dataDir)
@@ -172,11 +175,14 @@ func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
 			what: "a moment can be restored only into a running cluster, and this member is stopped",
 			hint: "start rootd; if the other members are lost, first run rootctl restore without arguments",
 		}
+	case len(args) > 0:
+		return &userError{
+			what: "this member is stopped and its log is intact, so " + args[0] + " is not restored",
+			hint: "start rootd, and run this command again on one member; if the other members are lost, first run rootctl restore " +
+				"without arguments. To replace this root with that of the backup, move " + r.dataDir + " away",
+		}
 	}
 	r.note("this member is stopped: continuing the cluster with it alone, as rootctl recover does")
-	if len(args) > 0 {
-		r.note("warning: the state comes from its own log, not from %s; to restore that afterwards, run this command again when rootd runs", args[0])
-	}
 	err = r.delegate(r.survivor, "a stopped member", nil, "")
 	if errors.Is(err, restore.ErrAlone) {
 		return &userError{

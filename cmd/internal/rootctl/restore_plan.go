@@ -6,7 +6,10 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/cmd/internal/recovery"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/restore"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 const readmitUsage = "authorize devices again that were blocked after the restored moment"
@@ -26,8 +29,37 @@ func (s *sourced) forRecovery(where string) recovery.Source {
 // listedInPlan is the number of lost changes that a plan prints, and of ended things of each kind.
 const listedInPlan = 20
 
+// listedInDiff is the number of networks, and of devices, that a plan compares by name.
+const listedInDiff = 1000
+
+// summarizeRecovery describes the state after a restore that begins a new epoch. networks is what differs from a later copy, or nil.
+func summarizeRecovery(p *restore.Plan, after *fsm.State, networks *admin.NetworksDiff) (s planSummary) {
+	until := exactStamp(p.Takes.Time)
+	s.back, s.access = []string{"the cluster as of " + until + ", with " + describeNetworks(after)}, slices.Clone(p.ComesBack)
+	if networks != nil {
+		s.lost = append([]string{plural(p.LostCount, "later change", "later changes")}, lostAccess(networks)...)
+		s.access = append(s.access, widerRights(networks)...)
+	}
+	if networks == nil || len(p.Unknown) > 0 {
+		s.lost = append(s.lost, "any change after that moment that no copy shows")
+		s.access = append(s.access, "whoever was blocked by such a change")
+	}
+	return s
+}
+
 // printRecoveryPlan prints what a restore that begins a new epoch takes, and what that costs.
 func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
+	after := p.Taken.Content.FSM.View().State()
+	var networks *admin.NetworksDiff
+	if len(p.Later) > 0 {
+		networks = snapshot.CompareNetworks(p.Later[0].State.Networks, after.Networks, listedInDiff)
+	}
+	e.printSummary(summarizeRecovery(p, after, networks))
+	if networks != nil {
+		e.printNetworksDiff(networks, nowAndAfter, "rootctl backup diff lists all")
+		e.printSettingsDiff(changedSettings(p.Later[0].State.Settings.Explicit(), after.Settings.Explicit()))
+		e.printf("\n")
+	}
 	if p.TakesOther {
 		e.printf("! the state is taken from %s, which has later changes\n", p.Takes.Where)
 	}
@@ -52,7 +84,7 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 	}
 	e.printOpenings(p.ComesBack)
 	e.printOpenings(p.Unknown)
-	e.printRecordsDiff(sources.Records, listedRecords, "-o json lists up to 1,000")
+	e.printRecordsDiff(sources.Records, listedRecords, nowAndAfter, "-o json lists up to 1,000")
 }
 
 var endingTexts = map[restore.Kind]string{

@@ -200,7 +200,7 @@ func (d *difference) print(e *env) {
 		}
 		t.flush()
 	}
-	e.printRecordsDiff(d.Records, len(d.Records.Listed), "--limit 0 lists all")
+	e.printRecordsDiff(d.Records, len(d.Records.Listed), oldAndNew, "--limit 0 lists all")
 	if len(d.Listed) > 0 {
 		e.printf("\n")
 		for p, row := range rows(e, d.Listed, "DEVICE", "") {
@@ -212,12 +212,12 @@ func (d *difference) print(e *env) {
 	}
 	if n := &d.Networks; n.Created+n.Deleted+n.Changed+n.Unchanged > 0 {
 		e.printf("\n")
-		e.printNetworksDiff(d.NetworksDiff, "--limit 0 lists all")
+		e.printNetworksDiff(d.NetworksDiff, oldAndNew, "--limit 0 lists all")
 	}
 }
 
 // printNetworksDiff prints what differs in networks and their devices. If the lists are truncated, it prints hint.
-func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
+func (e *env) printNetworksDiff(d *admin.NetworksDiff, sides columns, hint string) {
 	n, m := &d.Networks, &d.Devices
 	e.fields(
 		"Networks", fmt.Sprintf("%s created, %s deleted, %s changed, %s unchanged", count(n.Created), count(n.Deleted), count(n.Changed), count(n.Unchanged)),
@@ -225,7 +225,7 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	)
 	if len(n.Listed) > 0 {
 		e.printf("\n")
-		for x, row := range rows(e, n.Listed, "NETWORK", "NAME", "WHAT", "OLD", "NEW") {
+		for x, row := range rows(e, n.Listed, "NETWORK", "NAME", "WHAT", sides.old, sides.next) {
 			for _, c := range x.Changes {
 				what := c.What
 				if x.What != "changed" {
@@ -237,7 +237,7 @@ func (e *env) printNetworksDiff(d *admin.NetworksDiff, hint string) {
 	}
 	if len(m.Listed) > 0 {
 		e.printf("\n")
-		for x, row := range rows(e, m.Listed, "DEVICE", "NETWORK", "NAME", "WHAT", "OLD", "NEW") {
+		for x, row := range rows(e, m.Listed, "DEVICE", "NETWORK", "NAME", "WHAT", sides.old, sides.next) {
 			for _, c := range x.Changes {
 				if c.What == "state" {
 					c.Old, c.New = stateInTable(c.Old), stateInTable(c.New)

@@ -8,13 +8,13 @@ import (
 const listedRecords = 20
 
 // printRecordsDiff prints the first differences of records. more says how to see the others. d may be nil.
-func (e *env) printRecordsDiff(d *admin.RecordsDiff, most int, more string) {
+func (e *env) printRecordsDiff(d *admin.RecordsDiff, most int, sides columns, more string) {
 	if d.Len() == 0 {
 		return
 	}
 	listed := d.Listed[:min(len(d.Listed), most)]
 	e.printf("\n")
-	t := newTable(e.stdout, "RECORD", "", "OLD", "NEW")
+	t := newTable(e.stdout, "RECORD", "", sides.old, sides.next)
 	for _, r := range listed {
 		if r.What == admin.RecordStays {
 			t.row(r.Name, "stays", orDash(r.Old), "(in the backup: "+orDash(r.New)+")")
@@ -31,7 +31,7 @@ func (e *env) printRecordsDiff(d *admin.RecordsDiff, most int, more string) {
 // printRestoredRecords prints what a restore does with records. d may be nil.
 func (e *env) printRestoredRecords(d *admin.RecordsDiff) {
 	if d != nil {
-		e.printRecordsDiff(d, listedRecords, "-o json lists up to 1,000")
+		e.printRecordsDiff(d, listedRecords, nowAndAfter, "-o json lists up to 1,000")
 		e.printOpenings(d.Openings)
 	}
 }

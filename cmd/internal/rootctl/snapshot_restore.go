@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -71,6 +73,8 @@ type restorePlan struct {
 	Source *sourced       `json:"source,omitempty"` // nil: an archive
 	// Openings say who may use the root afterwards, and may not now.
 	Openings []string `json:"access_openings,omitzero"`
+	// Settings are those that change. A restore with --yes does not list them.
+	Settings []snapshot.SettingDiff `json:"changed_settings,omitzero"`
 
 	*admin.Restoration
 	// Networks is what changes in networks, or has changed; nil: the archive has none.
@@ -109,21 +113,9 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 	if len(o.networks) > 0 {
 		return restoreNetworks(ctx, e, v, plan, o)
 	}
-	if err := e.refuseReadmission(ctx, v, nil, o.readmit); err != nil {
+	look := func() error { return e.previewRestore(ctx, v, plan, o) }
+	if err := look(); err != nil {
 		return err
-	}
-	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
-		return err
-	}
-	if o.dryRun || !o.yes {
-		preview, err := e.sendNetworks(ctx, file, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Whole: true})
-		if err != nil {
-			return err
-		}
-		plan.Records, preview.Records = preview.Records, nil
-		if v.Networks > 0 {
-			plan.Networks = preview
-		}
 	}
 	if o.dryRun {
 		return e.print(plan, nil, func() {
@@ -131,9 +123,13 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 			e.printf("\nNothing was changed (--dry-run).\n")
 		})
 	}
-	if !o.yes {
+	ask := func() error {
 		e.printRestorePlan(plan)
-		if err := e.confirmTyped("This replaces all known devices and settings of the running cluster, and the networks that the backup has.", now.Cluster.Name); err != nil {
+		const effect = "This replaces all known devices and settings of the running cluster, and the networks that the backup has."
+		return e.confirmTyped(effect, now.Cluster.Name)
+	}
+	if !o.yes {
+		if err := e.confirmCurrent(plan, look, ask); err != nil {
 			return err
 		}
 	}
@@ -162,6 +158,53 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		}
 		e.printMissing(r.Missing)
 	})
+}
+
+// previewRestore fills in what a restore of the whole cluster would change now.
+func (e *env) previewRestore(ctx context.Context, v *verified, plan *restorePlan, o restoreOptions) (err error) {
+	if err := e.refuseReadmission(ctx, v, nil, o.readmit); err != nil {
+		return err
+	}
+	if plan.Openings, err = e.accessOpenings(ctx, &v.state.Access, o.readmit); err != nil {
+		return err
+	}
+	if o.yes && !o.dryRun {
+		return nil
+	}
+	settings, err := e.rootd().Settings(ctx)
+	if err != nil {
+		return err
+	}
+	var explicit []fsm.KeyValue
+	for _, s := range settings {
+		if s.Explicit {
+			explicit = append(explicit, fsm.KeyValue{Key: s.Key, Value: s.Value})
+		}
+	}
+	plan.Settings = changedSettings(explicit, v.state.Settings.Explicit())
+	preview, err := e.sendNetworks(ctx, v.File, admin.NetworksRestoreOptions{DryRun: true, Readmit: o.readmit, Whole: true})
+	if err != nil {
+		return err
+	}
+	plan.Records, preview.Records = preview.Records, nil
+	if v.Networks > 0 {
+		plan.Networks = preview
+	}
+	return nil
+}
+
+// confirmCurrent asks until a plan is still the same after the answer. look makes it again, in its place.
+func (e *env) confirmCurrent(plan *restorePlan, look, ask func() error) error {
+	for {
+		agreed := *plan
+		if err := ask(); err != nil {
+			return err
+		}
+		if err := look(); err != nil || reflect.DeepEqual(&agreed, plan) {
+			return err
+		}
+		e.note(planHasChanged)
+	}
 }
 
 // accessOpenings returns who may use the root after a restore of its access rules, and may not now.
@@ -207,24 +250,37 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 		}
 		ids = append(ids, id)
 	}
-	if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
-		return err
-	}
 	q := admin.NetworksRestoreOptions{Networks: strings.Join(ids, ","), DryRun: true, Readmit: o.readmit, Force: o.force}
-	var err error
-	if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
+	look := func() (err error) {
+		if err := e.refuseReadmission(ctx, v, ids, o.readmit); err != nil {
+			return err
+		}
+		plan.Networks, err = e.sendNetworks(ctx, v.File, q)
 		return err
 	}
-	if e.output != "json" {
-		e.printRestoredNetworks(plan.Networks)
-		e.printRestoredRecords(plan.Networks.Records)
+	show := func() {
+		if e.output != "json" {
+			e.printSummary(plan.summary(plan.Networks.Records))
+			e.printRestoredNetworks(plan.Networks)
+			e.printRestoredRecords(plan.Networks.Records)
+		}
+	}
+	ask := func() error {
+		show()
+		return e.confirm("Restore this?")
+	}
+	err := look()
+	switch {
+	case err != nil:
+	case o.dryRun || o.yes:
+		show()
+	default:
+		err = e.confirmCurrent(plan, look, ask)
+	}
+	if err != nil {
+		return err
 	}
 	if !o.dryRun {
-		if !o.yes {
-			if err := e.confirm("Restore this?"); err != nil {
-				return err
-			}
-		}
 		q.DryRun = false
 		if plan.Networks, err = e.sendNetworks(ctx, v.File, q); err != nil {
 			return err
@@ -246,7 +302,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 
 // archivedNetwork returns the ID of a network of an archive.
 func archivedNetwork(v *verified, where, name string) (string, error) {
-	var ids []string
+	var ids, inAnyCase []string
 	for n := range v.state.Networks.Networks() {
 		if n.ID.String() == strings.ToLower(name) {
 			return n.ID.String(), nil
@@ -254,6 +310,12 @@ func archivedNetwork(v *verified, where, name string) (string, error) {
 		if n.Name == name {
 			ids = append(ids, n.ID.String())
 		}
+		if strings.EqualFold(n.Name, name) {
+			inAnyCase = append(inAnyCase, n.ID.String())
+		}
+	}
+	if len(ids) == 0 {
+		ids = inAnyCase
 	}
 	switch len(ids) {
 	case 0:
@@ -283,26 +345,49 @@ func send[T any](e *env, file string, to func(io.Reader) (T, error)) (v T, err e
 	return to(io.TeeReader(bufio.NewReaderSize(f, 1<<18), p))
 }
 
+// summary describes the plan, with the given differences of records.
+func (p *restorePlan) summary(records *admin.RecordsDiff) (s planSummary) {
+	s.access = slices.Clone(p.Openings)
+	if n := p.Networks; n != nil {
+		if names := changedNetworks(&n.NetworksDiff); len(names) > 0 {
+			s.back = append(s.back, plural(len(names), "network", "networks")+": "+firstNames(names, len(names)))
+		}
+		s.lost = lostAccess(&n.NetworksDiff)
+		s.access = slices.Concat(s.access, n.Openings, widerRights(&n.NetworksDiff))
+	}
+	if len(p.Settings) > 0 {
+		s.back = append(s.back, plural(len(p.Settings), "setting", "settings"))
+	}
+	if records != nil && records.Len() > records.Stay {
+		s.back = append(s.back, plural(records.Len()-records.Stay, "other record", "other records"))
+		s.access = append(s.access, records.Openings...)
+	}
+	if len(s.back) > 0 {
+		s.lost = append([]string{"their changes after " + exactStamp(p.Meta.Time)}, s.lost...)
+	}
+	return s
+}
+
 func (e *env) printRestorePlan(p *restorePlan) {
-	e.fields(
-		"backup", fmt.Sprintf("of %s, by %s, index %s", stamp(p.Meta.Created), p.Meta.Member, count(p.Meta.Index)),
-		"cluster", p.Meta.Cluster.Name+" "+p.Meta.Cluster.ID,
-		"devices", fmt.Sprintf("%s, now %s", count(p.Meta.Counts.Peers), count(p.Peers)),
-		"settings", count(p.Meta.Counts.Settings),
-		"contents", "now "+p.Before,
-	)
-	e.printf("! changes to known devices and settings after %s are lost\n", exactStamp(p.Meta.Time))
-	e.printOpenings(p.Openings)
+	e.printSummary(p.summary(p.Records))
 	if p.Networks != nil {
-		e.printf("\n")
 		e.printRestoredNetworks(p.Networks)
 	}
+	e.printSettingsDiff(p.Settings)
 	e.printRestoredRecords(p.Records)
+	e.printOpenings(p.Openings)
+	e.printf("! changes to known devices and settings after %s are lost\n\n", exactStamp(p.Meta.Time))
+	e.fields(
+		"backup", fmt.Sprintf("of %s, by %s, index %s", stamp(p.Meta.Created), p.Meta.Member, count(p.Meta.Index)),
+		"known devices", fmt.Sprintf("now %s, after %s", count(p.Peers), count(p.Meta.Counts.Peers)),
+		"cluster", p.Meta.Cluster.Name+" "+p.Meta.Cluster.ID,
+		"contents", "now "+p.Before,
+	)
 }
 
 // printRestoredNetworks prints what a restore changes in networks.
 func (e *env) printRestoredNetworks(r *admin.NetworksRestoration) {
-	e.printNetworksDiff(&r.NetworksDiff, "-o json lists up to 1,000")
+	e.printNetworksDiff(&r.NetworksDiff, nowAndAfter, "-o json lists up to 1,000")
 	e.printOpenings(r.Openings)
 	if n := r.Devices.ShutOut; n > 0 {
 		e.printf("! the restore blocks %s that you authorized after the backup\n", plural(n, "device", "devices"))

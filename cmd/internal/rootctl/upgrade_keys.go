@@ -110,7 +110,7 @@ func (e *env) trustAtInit(f *upgradeKeyFlag) (string, error) {
 	if len(keys) == 0 {
 		return describeTrust(keys), nil
 	}
-	return describeTrust(keys) + where, keys.Save(e.dataDir)
+	return describeTrust(keys) + where, errors.Join(keys.Save(e.dataDir), e.trustAsRoot(keys))
 }
 
 func describeTrust(keys program.Keys) string {
@@ -127,7 +127,7 @@ func newUpgradeTrust(e *env) *cobra.Command {
 		Use:   "trust [KEY]",
 		Short: "Show or change the keys whose programs this member runs",
 		Long: "A member runs a program from rootctl upgrade only if one of its keys has signed it. trust adds a public key of minisign, given as text " +
-			"or as a file. Whoever has the secret of that key can run any code as rootd on this machine.\n\n" +
+			"or as a file. Whoever has the secret of that key can run any code as rootd and as rootctl on this machine.\n\n" +
 			"trust changes the file upgrade.pub in the data directory, so run it on each member. It takes effect at once. " +
 			"rootctl init and rootctl join set the first key. The setting upgrade.accept turns all keys off.\n\n" +
 			"--recovery-key gives this machine the secret key after the one that had it is lost. With any change, it also lets a restore " +
@@ -184,8 +184,11 @@ func (e *env) changeKeys(keys program.Keys, args []string, remove bool) (program
 	ids := []string{strings.ToUpper(args[0])}
 	if !remove || len(args[0]) != len(program.KeyID(0)) {
 		named, err := parsePublicKeys(args[0])
-		if err != nil || !remove {
-			return keys.With(named...), err
+		if err != nil {
+			return nil, err
+		}
+		if !remove {
+			return keys.With(named...), e.trustAsRoot(named)
 		}
 		ids = named.IDs()
 	}
@@ -193,7 +196,7 @@ func (e *env) changeKeys(keys program.Keys, args []string, remove bool) (program
 	if len(left) == len(keys) {
 		e.note("this member does not trust that key")
 	}
-	return left, nil
+	return left, e.trustAsRoot(nil, ids...)
 }
 
 func (e *env) printKeys(keys program.Keys, err error) error {

@@ -9,6 +9,7 @@
 //	reload.go     the turn that a member asks for
 //	catch_up.go   the leader upgrades a member that has joined with an older program
 //	keys.go       members report their keys, for backups and to notice a lost secret
+//	rootctl.go    a member reports a rootctl that the upgrades have left behind
 //	follow.go     this cluster follows another root; roots.go is how roots talk
 //
 // The log has the plan and the progress, so any leader can go on. The disk of a member has all that it needs to go back, so that works
@@ -103,6 +104,7 @@ type Agent struct {
 	passes  bool              // see [admin.MemberTurn]
 	follows []problem.Problem // why this cluster has not followed the upgrades of other roots
 	lagging string            // why a member cannot take the program of the cluster; "": none has to
+	rootctl *installedRootctl // nil: there is none, or it does not tell its version
 }
 
 // plan is the plan of an operation in the log.
@@ -181,6 +183,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	wg.Go(func() { a.follow(ctx) })
 	wg.Go(func() { a.catchUp(ctx) })
 	wg.Go(func() { a.noteKeys(ctx) })
+	wg.Go(func() { a.watchRootctl(ctx) })
 	wg.Wait()
 	return nil
 }

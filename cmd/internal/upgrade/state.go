@@ -18,7 +18,7 @@ import (
 
 // fileState is in the store. The process that serves writes it, or the supervisor while there is none. The supervisor may be much older, so
 // fields can only be added, and a supervisor may drop those that it does not know.
-const fileState = "state.json"
+const fileState = program.FileState
 
 // state says which program a member runs. It is a value: a change makes new pointers.
 type state struct {

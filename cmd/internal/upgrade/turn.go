@@ -210,7 +210,8 @@ func (a *Agent) prune() {
 	var keep []string
 	for _, p := range []*program.Program{s.Current, s.Former} {
 		if p != nil {
-			keep = append(keep, p.Digest)
+			origin, _ := a.store.OriginOf(*p) // rootctl verifies the program by that file
+			keep = append(keep, p.Digest, origin.Digest)
 		}
 	}
 	if _, p := latest(a.Cluster.View().State()); p != nil {

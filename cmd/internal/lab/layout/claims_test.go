@@ -206,6 +206,7 @@ var claims = map[string][]claim{
 			cannot, "become root: rootd refuses to run a stored program as root if the data directory belongs to another user",
 			"upgrade.TestRootRunsNoProgramOfAnotherUser",
 		},
+		{cannot, "make root run a program as rootctl that no key in /etc/rootd has signed", "rootctl.TestRootctlFollowsTheUpgrade"},
 		{
 			cannot, "make root read or change another file, by a link in the data directory",
 			"rootctl.TestRootFollowsNoLink rootctl.TestNoCommandFollowsALink safefs.TestLinksThatComeAndGo",
@@ -213,7 +214,8 @@ var claims = map[string][]claim{
 	},
 	"upgrade.key, and one of the first two": {
 		{can, "run any program as rootd on all members that trust the key", "rootctl.TestBadProgramsGoBack rootctl.TestTurnsLoseNothing"},
-		{cannot, "leave the sandbox of the unit", "e2e.TestUnit"},
+		{can, "run it as root at the next sudo rootctl, if /etc/rootd has that key", "rootctl.TestRootctlFollowsTheUpgrade"},
+		{cannot, "leave the sandbox of the unit in any other way", "e2e.TestUnit"},
 	},
 }
 

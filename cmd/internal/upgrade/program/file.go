@@ -79,17 +79,21 @@ func inspect(file string) (b built, err error) {
 	if !strings.HasSuffix(info.Path, "/cmd/rootd") {
 		return b, fmt.Errorf("the file is %s, not rootd", path.Base(info.Path))
 	}
+	return builtOf(info), nil
+}
+
+func builtOf(info *buildinfo.BuildInfo) (b built) {
 	recorded := map[string]string{}
 	for _, s := range info.Settings {
 		recorded[s.Key] = s.Value
 	}
 	b.platform = recorded["GOOS"] + "/" + recorded["GOARCH"]
 	b.committed, _ = time.Parse(time.RFC3339, recorded["vcs.time"]) // zero without it
-	return b, nil
+	return b
 }
 
-// versionLine matches the output of rootd -version.
-var versionLine = regexp.MustCompile(`(?m)^rootd (\S{1,64}) \(.*feature level ([0-9]{1,5})\)$`)
+// versionLine matches the output of rootd -version and of rootctl --version.
+var versionLine = regexp.MustCompile(`(?m)^root(?:d|ctl) (\S{1,64}) \(.*feature level ([0-9]{1,5})\)$`)
 
 // describe runs an executable to get its version.
 func describe(ctx context.Context, file, digest string) (Program, error) {
@@ -100,7 +104,18 @@ func describe(ctx context.Context, file, digest string) (Program, error) {
 	if b.platform != Platform {
 		return Program{}, fmt.Errorf("the program is for %s, but this machine is %s", b.platform, Platform)
 	}
-	out, err := Run(ctx, file, "-version")
+	p, err := askVersion(ctx, file, "-version")
+	p.Digest, p.Committed = digest, b.committed
+	return p, err
+}
+
+// IdentifyRootctl returns the version and the feature level of a rootctl.
+func IdentifyRootctl(ctx context.Context, file string) (Program, error) {
+	return askVersion(ctx, file, "--version")
+}
+
+func askVersion(ctx context.Context, file, flag string) (Program, error) {
+	out, err := Run(ctx, file, flag)
 	if err != nil {
 		return Program{}, fmt.Errorf("the program does not start: %w", err)
 	}
@@ -109,7 +124,7 @@ func describe(ctx context.Context, file, digest string) (Program, error) {
 		return Program{}, fmt.Errorf("the program prints no version, but %q", LastWords(out))
 	}
 	feature, _ := strconv.Atoi(m[2])
-	return Program{Digest: digest, Version: m[1], Feature: feature, Committed: b.committed}, nil
+	return Program{Version: m[1], Feature: feature}, nil
 }
 
 // runWithin is how long a program may take to print its version or to check a configuration.

@@ -20,8 +20,9 @@ import (
 
 // Store is the directory for programs in a data directory. Each file is named by its SHA-256, and appears whole or not at all:
 //
-//	DIGEST.signed  a file as the operator gave it, for other members
-//	DIGEST/rootd   an executable
+//	DIGEST.signed       a file as the operator gave it, for other members
+//	DIGEST/rootd        an executable
+//	DIGEST/origin.json  the signed file that it came from, if any
 //
 // Any goroutine may use it.
 type Store struct{ Dir string }
@@ -87,7 +88,11 @@ func (s Store) Unpack(ctx context.Context, digest, signature string, keys Keys) 
 	if err != nil {
 		return Program{}, err
 	}
-	return s.install(ctx, inner)
+	p, err := s.install(ctx, inner)
+	if err != nil {
+		return p, err
+	}
+	return p, s.saveOrigin(p, Origin{digest, signature})
 }
 
 func (s Store) unpack(file *os.File, signature string, keys Keys) (*part, error) {

@@ -1,0 +1,4 @@
+package rootctl
+
+// isOwnFile returns false: no member runs on Windows.
+func isOwnFile(string) bool { return false }
