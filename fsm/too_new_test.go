@@ -61,10 +61,11 @@ func TestVersionsOfFormatsFollowTheLevel(t *testing.T) {
 func TestStateOfAHigherLevelIsTooNew(t *testing.T) {
 	m := newMachine(t)
 	before, later := m.View().State(), *m.View().State()
-	var err error
-	if later.Settings, err = later.Settings.With("feature_level", strconv.Itoa(build.FeatureLevel+1)); err != nil {
+	settings, err := later.Settings.With("feature_level", strconv.Itoa(build.FeatureLevel+1))
+	if err != nil {
 		t.Fatal(err)
 	}
+	later.Settings = settings
 	delta := before.DeltaTo(&later)
 	if err := m.Advance(&delta); !errors.Is(err, fsm.ErrTooNew) {
 		t.Errorf("Advance = %v, want %v", err, fsm.ErrTooNew)

@@ -154,7 +154,9 @@ func survey(state *fsm.State, leader table.MemberID, servers []serverStatus) (to
 }
 
 func (d desired) candidate(server string) candidate {
-	return candidate{id: fsm.ServerMember(server), mustVote: d.vote == fsm.VoteAlways, mayLead: d.leads(), priority: d.priority, site: d.site}
+	return candidate{
+		id: fsm.ServerMember(server), mustVote: d.vote == fsm.VoteAlways, mayLead: d.leads(), priority: d.priority, site: d.site,
+	}
 }
 
 // compareAsLeaders returns a comparison of voters that puts the best leader first. It is for a leader that must hand over.

@@ -177,7 +177,8 @@ func (e *env) confirmedRestore(ctx context.Context, o *initOptions, given snapsh
 			e.note(planHasChanged)
 		}
 		e.printFounding(out)
-		if err := e.confirmTyped("This begins a new epoch of the cluster; no other member of it may serve any more.", out.ClusterName); err != nil {
+		const effect = "This begins a new epoch of the cluster; no other member of it may serve any more."
+		if err := e.confirmTyped(effect, out.ClusterName); err != nil {
 			return nil, nil, err
 		}
 		agreed = out

@@ -8,8 +8,8 @@ func newMemberSite(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "site MEMBER NAME|auto",
 		Short: "Name the site of a member",
-		Long: "A site is a group of members that can fail together, such as those in one building. The cluster spreads its voters over the " +
-			"sites, and rootctl status says which loss would end the quorum.\n\n" +
+		Long: "A site is a group of members that can fail together, such as those in one building. The cluster spreads its voters " +
+			"over the sites, and rootctl status says which loss would end the quorum.\n\n" +
 			"Without a name, members that are less than 0.7 ms apart share a site. Name the sites if that is wrong: for fire zones that " +
 			"are nearer, or for buildings that depend on each other. \"auto\" removes the name.",
 		Example:           "  rootctl member site ams1 amsterdam\n  rootctl member site ams1 auto",
