@@ -301,6 +301,11 @@ upgrade-from: ## Run a release beside this version, upgrade and go back: no fram
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/internal/rootctl ./cmd/internal/lab/e2e -timeout 40m -run 'Release$$' -v
 
+.PHONY: pairs
+pairs: ## Run the commands of a release with both rootctls against both rootds, and list the differences [RELEASE=e1fbaa18]
+	@$(call build-release,$(RELEASE)); \
+	ROOTD_RELEASE=$$dir/bin $(TEST) ./cmd/internal/rootctl -timeout 40m -run 'TestPairs$$' -v
+
 .PHONY: release-data
 release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=e1fbaa18] FILE=x.tar.gz
 	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/daemon/testdata/NAME.tar.gz))

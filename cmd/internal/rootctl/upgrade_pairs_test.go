@@ -51,9 +51,9 @@ var acceptedDifferences = []pairDifference{
 	{"old rootctl, finalized", `saved\.rootd`, "exit code 1.*no such file", "the release has refused to save that file"},
 }
 
-// TestPairsWithRelease runs each command of a release with both rootctls against both rootds, before and after the finalization. It compares
+// TestPairs runs each command of a release with both rootctls against both rootds, before and after the finalization. It compares
 // exit codes, JSON fields and effects with those of the release alone, and logs the table of differences.
-func TestPairsWithRelease(t *testing.T) {
+func TestPairs(t *testing.T) {
 	release, current := releasePrograms(t), procs.Build(t, "../../rootctl", "../../rootd")
 	oldCtl, oldRootd := filepath.Join(release, "rootctl"), filepath.Join(release, "rootd")
 	newCtl, newRootd := filepath.Join(current, "rootctl"), filepath.Join(current, "rootd")
