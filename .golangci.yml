@@ -75,12 +75,10 @@ linters:
             - pkg: io/ioutil
               desc: use io and os
         testing:
-          files: ["!$test", "!**/cmd/internal/lab/rig/*.go", "!**/internal/roottest/*.go"]
+          files: ["!$test", "!**/cmd/internal/lab/rig/*.go", "!**/roottest/*.go"]
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
-            - {pkg: github.com/rootd/rootd/internal/devicetest, desc: "only for tests"}
-            - {pkg: github.com/rootd/rootd/internal/roottest, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/scripts/testenv, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/lab/rig, desc: "only for tests"}
             - {pkg: github.com/rootd/rootd/cmd/internal/records/recordstest, desc: "only for tests"}

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

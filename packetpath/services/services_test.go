@@ -24,9 +24,9 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/services"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/internal/devicetest"
-	"github.com/rootd/rootd/internal/roottest"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
+	"github.com/rootd/rootd/scripts/testenv/roottest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

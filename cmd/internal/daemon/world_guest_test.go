@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/internal/devicetest"
 	"github.com/rootd/rootd/scripts/testenv"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
-	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"

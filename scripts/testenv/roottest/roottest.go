@@ -11,7 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/internal/devicetest"
+	"github.com/rootd/rootd/scripts/testenv/devicetest"
 	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
