@@ -42,6 +42,7 @@ SLOW_TESTS := CertificatesExpire ClientsStayOnTheirPort DataOfLevel4 DefaultRout
 	WhyWithMembersInTrouble WrongClockWhileCutOff
 SLOW_TESTS += AFarClusterDoesNotFlap AloneWithoutQuorum DamageWhileRunning EntriesWhileALongLogIsCompacted HangingDiskOfALeader \
 	LargeStateCausesFewSnapshots LogIsLimitedByBytes PreferredLeader StopWithAHangingDisk WhoShallVote
+SLOW_TESTS += TrialDealsEachKindOfFault
 SLOW_TESTS += HandoffOfBothFamiliesOfAClient JoinKilled RootFollowsNoLink SaveKilled
 
 # It links two programs. make test-jobs runs it.

@@ -65,7 +65,7 @@ func TestRecordHasWhatTheLogHasDone(t *testing.T) {
 	*a.log.describe = func(before, after *fsm.State, _ *network.Delta) *admin.ChangeDetails { // another change comes after the prediction
 		*a.log.describe = describe
 		propose(t, a.self, renaming("b"))
-		return describe(before, after)
+		return describe(before, after, nil)
 	}
 	a.rename(t, "c")
 	if r := a.latest(t); r.What != "rename: network: name b → c" || r.Details.Objects[0].Fields[0].Before != "b" {
@@ -91,7 +91,7 @@ func TestFloodOfDetailsStaysBounded(t *testing.T) {
 	}
 	const size = 250_000
 	a := recordingMember(t, fsm.AuditDetailsLevel)
-	*a.log.describe = func(_, _ *fsm.State) *admin.ChangeDetails {
+	*a.log.describe = func(_, _ *fsm.State, _ *network.Delta) *admin.ChangeDetails {
 		return &admin.ChangeDetails{Objects: []admin.ChangedObject{{Fields: []admin.FieldChange{{After: strings.Repeat("x", size)}}}}}
 	}
 	for i := range 200 {

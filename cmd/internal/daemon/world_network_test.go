@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -144,7 +145,7 @@ func (l *lan) change(c fsm.Command) {
 	l.Helper()
 	ctx, cancel := context.WithTimeout(l.ctx, time.Minute)
 	defer cancel()
-	if _, err := l.leader().cluster.Log.Change(ctx, "change networks", c); err != nil {
+	if _, err := l.leader().cluster.Log.Change(guard.By(ctx, guard.Command), "change networks", c); err != nil {
 		l.Fatal(err)
 	}
 }

@@ -44,7 +44,8 @@ func TestPolicyPushesOnlyWhereItMust(t *testing.T) {
 			to := network.Device{Network: l.id, Address: d.id.Address, Name: name}
 			l.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceName, To: to}}})
 		}
-		policy := network.Network{ID: l.id, Policy: "everybody reaches nas", Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})}
+		const sentences = "everybody reaches nas\neverybody reaches printer"
+		policy := network.Network{ID: l.id, Policy: sentences, Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})}
 		policy.PolicyLevel = network.ClosedPolicyLevel
 		const fields = network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkRules
 		for _, step := range []struct {
@@ -59,7 +60,7 @@ func TestPolicyPushesOnlyWhereItMust(t *testing.T) {
 			{"another name", func() { name(l.laptops[2], "tv") }, []int{0, 0, 1, 0}},
 			{"a new device", func() {
 				d, _ := l.join(w.hosts[0])
-				name(d, "nas")
+				name(d, "printer")
 			}, []int{0, 0, 0, 0}},
 		} {
 			if got := l.pushesOf(step.change); !slices.Equal(got, step.want) {

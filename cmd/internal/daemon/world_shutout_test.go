@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -50,7 +51,7 @@ func (l *lan) isolate(h *host, cut bool) {
 	}
 }
 
-// changeAt changes devices through a member. It waits for a leader.
+// changeAt changes devices through a member, as an operator who names them. It waits for a leader.
 func (l *lan) changeAt(h *host, changes ...network.DeviceChange) {
 	l.Helper()
 	l.until("a member has a leader that it reaches", time.Minute, func() bool {
@@ -60,7 +61,7 @@ func (l *lan) changeAt(h *host, changes ...network.DeviceChange) {
 		return err == nil
 	})
 	for part := range slices.Chunk(changes, network.MaxDeviceChanges) {
-		if _, err := h.running().cluster.Log.Change(l.ctx, "change devices", fsm.Devices{DeviceChanges: part}); err != nil {
+		if _, err := h.running().cluster.Log.Change(guard.By(l.ctx, guard.Command), "change devices", fsm.Devices{DeviceChanges: part}); err != nil {
 			l.Fatal(err)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	labnet "github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -56,7 +57,7 @@ func (tr *trial) node(name string) *node {
 
 // change is a change by an operator of Alice.
 func (tr *trial) change(ctx context.Context, c fsm.Command) error {
-	_, err := tr.fleet.leader().cluster.Log.Change(ctx, "change networks", c)
+	_, err := tr.fleet.leader().cluster.Log.Change(guard.By(ctx, guard.Command), "change networks", c)
 	return err
 }
 

@@ -16,7 +16,8 @@ type relay struct {
 	carried        int
 }
 
-func (r *relay) Open(*client.Client)                         { r.opened = (r.env.Now - start) / 1000 }
+func (r *relay) Open(*client.Client) { r.opened = (r.env.Now - start) / 1000 }
+
 func (r *relay) Close(*client.Client)                        { r.closed = (r.env.Now - start) / 1000 }
 func (r *relay) Send(*client.Client, netip.AddrPort, []byte) { r.carried++ }
 

@@ -176,8 +176,8 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 		"geo/mmdb/file.go Stat":                                 "rootd passes safefs.Files",
 		"geo/mmdb/file.go ReadFile":                             "rootd passes safefs.Files",
 		"transport/admin/server.go Chmod":                       "within safefs.Dir.Do",
-		"cmd/internal/rootctl/snapshot_source.go OpenFile":               "in its own temporary directory",
-		"cmd/internal/rootctl/config.go CreateTemp":                      "in the directory for temporary files",
+		"cmd/internal/rootctl/snapshot_source.go OpenFile":      "in its own temporary directory",
+		"cmd/internal/rootctl/config.go CreateTemp":             "in the directory for temporary files",
 		"cmd/internal/backup/drill/drill.go RemoveAll":          "its own temporary directory",
 		"cmd/internal/upgrade/rollout/process_unix.go ReadFile": "in /proc",
 	}
