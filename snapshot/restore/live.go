@@ -140,7 +140,7 @@ func (l *Live) RestoreNetworks(ctx context.Context, archive io.Reader, o admin.N
 	if err != nil {
 		return nil, err
 	}
-	if nets, err = r.plan(ctx, archived, nets); err != nil {
+	if nets, err = r.plan(ctx, nets); err != nil {
 		return nil, err
 	}
 	done := r.networks
@@ -332,7 +332,7 @@ func (u *upload) send(ctx context.Context, a *snapshot.Archive) (index uint64, e
 	}
 	if n, _ := archived.Networks.Len(); n > 0 {
 		nets := archived.Networks.Only(func(vl2.NetworkID) bool { return true })
-		if nets, err = u.plan(ctx, archived, nets); err != nil {
+		if nets, err = u.plan(ctx, nets); err != nil {
 			return 0, err
 		}
 		if _, err := u.sendNetworks(admin.WithAttempt(ctx, nil), nets); err != nil {

@@ -12,9 +12,9 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// plan computes what a restore of some networks of a state changes, by restoring them into a copy of the current state. It returns the
+// plan computes what a restore of some networks changes, by restoring them into a copy of the current state. It returns the
 // networks as the guard lets them pass.
-func (u *upload) plan(ctx context.Context, archived *fsm.State, chosen *network.Set) (*network.Set, error) {
+func (u *upload) plan(ctx context.Context, chosen *network.Set) (*network.Set, error) {
 	const listed = 1000
 	now, request := u.cluster.View().State(), &guard.Request{Way: guard.Restore, Readmit: u.readmit}
 	judged, err := u.cluster.Guard().TryRestore(guard.With(ctx, request), now, chosen, u.forgotten)

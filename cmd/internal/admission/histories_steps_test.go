@@ -436,7 +436,7 @@ func (h *history) dueEnds() (changes network.DeviceChanges) {
 func (h *history) hasDueEnd() bool { return len(h.dueEnds()) > 0 }
 
 func (h *history) passTime() *step {
-	pause := oneOf[time.Duration](h, 150, 150, 1000) * time.Second
+	pause := oneOf(h, 150*time.Second, 150*time.Second, 1000*time.Second)
 	passInBubble(pause)
 	if changes := h.dueEnds(); len(changes) > 0 {
 		must(h.log.Change(guard.By(h.ctx, guard.Timer), "end", fsm.Devices{DeviceChanges: changes})) // no rule may refuse an end

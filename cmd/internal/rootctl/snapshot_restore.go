@@ -206,6 +206,7 @@ func (e *env) confirmCurrent(plan *restorePlan, look, ask func() error) error {
 		if err := ask(); err != nil {
 			return err
 		}
+		//nolint:govet // the errors in a plan are those of its source, which is not read again
 		if err := look(); err != nil || reflect.DeepEqual(&agreed, plan) {
 			return err
 		}

@@ -11,7 +11,7 @@ const (
 	Alice = "alice"
 	Bob   = "bob"
 
-	// The island has its own planet: a foreign root, and a cluster at home that is its guest.
+	// Foreign and Home are on an island with its own planet: a foreign root, and a cluster at home that is its guest.
 	Foreign = "foreign"
 	Home    = "home"
 )
