@@ -61,7 +61,7 @@ func (b binaries) runningCluster(t *testing.T) {
 		t.Errorf("truncated archive sent directly to the API: %v", err)
 	}
 	refused("not a terminal", archive)
-	if out := b.ctl(t, f.Members[0], "snapshot", "restore", archive, "--dry-run"); !strings.Contains(out, "3, now 4") || !strings.Contains(out, "Nothing was changed") {
+	if out := b.ctl(t, f.Members[0], "snapshot", "restore", archive, "--dry-run"); !strings.Contains(out, "now 4, after 3") || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("dry run:\n%s", out)
 	}
 	if got := f.contents(0, 1, 2); got != wrong {
