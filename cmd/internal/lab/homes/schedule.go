@@ -27,6 +27,7 @@ type schedule struct {
 
 	mu      sync.Mutex // guards what follows; no other lock is taken while it is held
 	slots   [horizon][]event
+	pending int   // events in the slots
 	done    int64 // the last millisecond whose events were taken
 	wakesAt int64
 }
@@ -40,6 +41,10 @@ func (s *schedule) begin() {
 func (s *schedule) add(at time.Time, e event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.pending == 0 { // the runner may have slept for long
+		s.done = max(s.done, time.Now().UnixMilli()-1)
+	}
+	s.pending++
 	ms := at.Add(time.Millisecond - 1).UnixMilli()
 	ms = min(max(ms, s.done+1), s.done+horizon)
 	s.slots[ms%horizon] = append(s.slots[ms%horizon], e)
@@ -56,10 +61,16 @@ func (s *schedule) add(at time.Time, e event) {
 func (s *schedule) take(now int64) (events []event, next int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.pending == 0 { // a world without homes may run for months, and must not pay for each millisecond
+		const idleSleep = 24 * 3600 * 1000
+		s.done, s.wakesAt = max(s.done, now), now+idleSleep
+		return nil, s.wakesAt
+	}
 	for s.done < now {
 		s.done++
 		if slot := &s.slots[s.done%horizon]; len(*slot) > 0 {
 			events, *slot = *slot, nil
+			s.pending -= len(events)
 			return events, now
 		}
 	}
