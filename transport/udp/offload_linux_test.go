@@ -145,11 +145,13 @@ func testBlocking(t *testing.T, batchWait time.Duration) {
 
 // Messages that alternate between destinations or source addresses form one run for each, in order.
 func TestRunsOfInterleavedDestinations(t *testing.T) {
-	const ends, each = 12, 12
+	const ends, each = 12, 10 // one system call takes them all
 	a := listen(t, udp.Listen, netip.MustParseAddrPort("0.0.0.0:0"), udp.Options{})
-	var sinks []udp.Conn
-	for range ends {
-		sinks = append(sinks, listen(t, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{}))
+	// Destinations that share an entry of the sender's hash table form no run. Random ports may, but neighbouring addresses never do.
+	sinks := []udp.Conn{listen(t, udp.Listen, netip.AddrPortFrom(v4, 0), udp.Options{})}
+	for len(sinks) < ends {
+		last := sinks[len(sinks)-1].LocalAddr()
+		sinks = append(sinks, listen(t, udp.Listen, netip.AddrPortFrom(last.Addr().Next(), last.Port()), udp.Options{}))
 	}
 	var batch []udp.Message
 	for i := range each {
@@ -183,7 +185,7 @@ func TestRunsOfInterleavedDestinations(t *testing.T) {
 			}
 		}
 	}
-	if got := a.Stats().Segmented; got < ends/3*each { // destinations that share an entry of the hash table form no run
+	if got := a.Stats().Segmented; got != ends*each {
 		t.Errorf("%d of %d messages left in runs", got, ends*each)
 	}
 }
