@@ -126,21 +126,35 @@ func relayLeft(ctx context.Context, t *Trial) (damage, repair Action) {
 	pause := t.Between(0, 4)
 	what := fmt.Sprintf("%s, %v after %v", members[0].Cluster, pause, d)
 	damage = Action{What: what, Hold: Noticed, Do: func() error {
-		t.Change(func() {
-			d.State.Down = true
-			d.State.NoUDP = true
-			d.QuietUntil = time.Now().Add(beginsTCP)
-		})
-		if err := Sleep(ctx, beginsTCP+Noticed); err != nil {
-			return err
-		}
-		t.Change(func() {
-			d.State.Down = false
-			d.State.NoUDP = false
-		})
-		return errors.Join(Sleep(ctx, pause), t.Kill(members...))
+		return errors.Join(t.visitRelay(ctx, d), Sleep(ctx, pause), t.Kill(members...))
 	}}
 	return damage, t.starting(what, members...)
+}
+
+// restartAfterRelay restarts the client that pings a device, while that device returns to its direct paths.
+func restartAfterRelay(ctx context.Context, t *Trial) (damage, repair Action) {
+	d := t.anyDevice(fallsBackToTCP)
+	partner := t.anyDevice(func(other *Device) bool { return other.Pings == d.Name })
+	pause := time.Duration(t.random.IntN(10_000)) * time.Millisecond
+	what := fmt.Sprintf("%v, %v after %v", partner, pause, d)
+	return Action{What: what, Hold: Noticed, Do: func() error {
+		return errors.Join(t.visitRelay(ctx, d), Sleep(ctx, pause), t.restartClient(partner))
+	}}, Action{}
+}
+
+// visitRelay blocks UDP at a device until it uses its TCP relay, and then allows it again. The device is not judged meanwhile.
+func (t *Trial) visitRelay(ctx context.Context, d *Device) error {
+	t.Change(func() {
+		d.State.Down = true
+		d.State.NoUDP = true
+		d.QuietUntil = time.Now().Add(beginsTCP)
+	})
+	err := Sleep(ctx, beginsTCP+Noticed)
+	t.Change(func() {
+		d.State.Down = false
+		d.State.NoUDP = false
+	})
+	return err
 }
 
 // Guest chooses a device that may be shut out.

@@ -132,6 +132,37 @@ func portClosed(ipv4, ipv6 bool) plan {
 	}
 }
 
+// successorClosed closes the port at any moment from the start of the failover until the first keepalives have confirmed it.
+func successorClosed(ctx context.Context, t *Trial) (damage, repair Action) {
+	m := t.victim(t.fleet())
+	users := t.users(m)
+	after := 3*time.Second + time.Duration(t.random.IntN(6000))*time.Millisecond
+	others := slices.DeleteFunc(t.cluster(m.Cluster), func(other *Member) bool { return other == m })
+	successor := pick(t, others)
+	setClosed := func(closed bool) {
+		t.Change(func() { successor.State.Closed4, successor.State.Closed6 = closed, closed })
+	}
+	what := fmt.Sprintf("%s, and its successor after %v", m.Name, after)
+	damage = Action{What: what, Hold: Noticed, Do: func() error {
+		if err := errors.Join(t.Kill(m), Sleep(ctx, after)); err != nil {
+			return err
+		}
+		hasTaken := func(other *Member) bool {
+			return slices.ContainsFunc(t.users(other), func(d *Device) bool { return slices.Contains(users, d) })
+		}
+		if i := slices.IndexFunc(others, hasTaken); i >= 0 && !hasTaken(successor) {
+			successor = others[i]
+		}
+		t.Printf("the port of %s closes", successor.Name)
+		setClosed(true)
+		return nil
+	}}
+	return damage, Action{What: what, Hold: Noticed, Do: func() error {
+		setClosed(false)
+		return t.Start(m)
+	}}
+}
+
 func partition(_ context.Context, t *Trial) (damage, repair Action) {
 	m := t.victim(t.fleet())
 	others := slices.DeleteFunc(t.fleet(), func(other *Member) bool { return other == m })
