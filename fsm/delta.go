@@ -69,7 +69,25 @@ func (s *State) networkContents() []byte {
 }
 
 // DeltaTo returns the delta to the next state of a [Feed].
-func (s *State) DeltaTo(next *State) Delta {
+func (s *State) DeltaTo(next *State) Delta { return NewDeltas(s).To(next) }
+
+// Deltas makes the deltas of a row of states. It identifies each state once, where [State.DeltaTo] would do so for two deltas.
+type Deltas struct {
+	last      *State
+	decisions []byte
+	mark      Mark
+}
+
+// NewDeltas returns a row that begins with a state.
+func NewDeltas(first *State) *Deltas {
+	decisions := first.decisions()
+	return &Deltas{first, decisions, first.markWith(decisions)}
+}
+
+// To returns the delta from the last state of the row to the next one, and adds that.
+func (row *Deltas) To(next *State) Delta {
+	s, before := row.last, row.mark
+	*row = *NewDeltas(next)
 	networks := s.Networks.DeltaTo(next.Networks)
 	c := deltaBody{offsets: next.Offsets, mode: next.Access.Mode, networks: networks.Append(nil)}
 	if !s.Access.Equal(&next.Access) {
@@ -100,13 +118,12 @@ func (s *State) DeltaTo(next *State) Delta {
 	case len(c.records) > 0:
 		version = deltaWithRecords
 	}
-	w := wire{b: make([]byte, 0, len(c.networks)+384), put: true}
+	w := wire{b: make([]byte, 0, len(c.networks)+c.sizeOfRecords()+384), put: true}
 	c.wire(&w, version >= deltaWithRecords)
-	before, after := s.decisions(), next.decisions()
-	sameDecisions := bytes.Equal(s.withRoutineRecords(next, c.records).decisions(), after)
 	return Delta{
-		Index: next.Index, Time: next.Time, Before: s.markWith(before), After: next.markWith(after),
-		Routine: sameDecisions && bytes.Equal(s.networkContents(), next.networkContents()),
+		Index: next.Index, Time: next.Time, Before: before, After: row.mark,
+		Routine: bytes.Equal(s.networkContents(), next.networkContents()) &&
+			bytes.Equal(s.withRoutineRecords(next, c.records).decisions(), row.decisions),
 		version: version, body: w.b,
 	}
 }
@@ -158,6 +175,14 @@ type deltaBody struct {
 	// peers are where the authorized devices among the changed ones were. A restored cluster cannot call devices that it does not know.
 	peers    []table.Record
 	networks []byte
+}
+
+// sizeOfRecords returns about how many bytes the changes of records take.
+func (c *deltaBody) sizeOfRecords() (size int) {
+	for i := range c.records {
+		size += len(c.records[i].Collection) + len(c.records[i].Key) + len(c.records[i].Value) + 16
+	}
+	return size
 }
 
 func (c *deltaBody) wire(w *wire, hasRecords bool) {

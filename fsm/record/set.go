@@ -59,7 +59,7 @@ var prioritySeed = maphash.MakeSeed()
 
 // hashed returns a copy that can be put into a tree.
 func (r Record) hashed() *Record {
-	b := binary.BigEndian.AppendUint64(nil, uint64(r.Network))
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 512), uint64(r.Network))
 	for _, text := range []string{r.Collection, r.Key, r.Value} {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(text))), text...)
 	}
@@ -83,8 +83,9 @@ var (
 
 // Set is the table at one log index. It is immutable, and shares unchanged records with earlier sets. nil is the empty set.
 type Set struct {
-	byKey, byNetwork *node
-	version          Version
+	byKey     *node
+	byNetwork *node // without the records of the cluster, of which each change adds some to the audit log
+	version   Version
 }
 
 func (s *Set) get() Set {
@@ -144,17 +145,33 @@ func (s *Set) Backward(collection string) iter.Seq[*Record] {
 // InNetwork yields the records of a collection that belong to a network, by key.
 func (s *Set) InNetwork(collection string, id vl2.NetworkID) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		byNetwork.ascend(s.get().byNetwork, &Record{Network: id, Collection: collection}, func(r *Record) bool {
-			return r.Network == id && r.Collection == collection && yield(r)
+		compare, root := s.treeOf(id)
+		compare.ascend(root, &Record{Network: id, Collection: collection}, func(r *Record) bool {
+			if r.Collection != collection || r.Network != id {
+				return r.Collection == collection && id == 0
+			}
+			return yield(r)
 		})
 	}
 }
 
+// treeOf returns the tree in which to look for the records of a network. Those of the cluster have others between them.
+func (s *Set) treeOf(id vl2.NetworkID) (order, *node) {
+	if id == 0 {
+		return byKey, s.get().byKey
+	}
+	return byNetwork, s.get().byNetwork
+}
+
 // Count returns the number of records that [Set.InNetwork] yields, without visiting them.
 func (s *Set) Count(collection string, id vl2.NetworkID) int {
-	root := s.get().byNetwork
 	first, next := &Record{Network: id, Collection: collection}, &Record{Network: id, Collection: collection + "\x00"}
-	return byNetwork.countBefore(root, next) - byNetwork.countBefore(root, first)
+	compare, root := s.treeOf(id)
+	sizeOf := (*node).len
+	if id == 0 {
+		sizeOf = (*node).lenOfCluster
+	}
+	return compare.countBefore(root, next, sizeOf) - compare.countBefore(root, first, sizeOf)
 }
 
 // VersionOf identifies the records of a collection. It visits all of them.
@@ -191,11 +208,10 @@ func (s *Set) With(changes ...Record) *Set {
 			continue
 		}
 		if old != nil {
-			next = Set{byKey.remove(next.byKey, old), byNetwork.remove(next.byNetwork, old), next.version.minus(old.version)}
+			next.remove(old)
 		}
 		if change.Value != "" {
-			r := change.hashed()
-			next = Set{byKey.put(next.byKey, r), byNetwork.put(next.byNetwork, r), next.version.plus(r.version)}
+			next.put(change.hashed())
 		}
 	}
 	if next == s.get() {
@@ -204,14 +220,29 @@ func (s *Set) With(changes ...Record) *Set {
 	return &next
 }
 
+func (s *Set) put(r *Record) {
+	s.byKey, s.version = byKey.put(s.byKey, r), s.version.plus(r.version)
+	if r.Network != 0 {
+		s.byNetwork = byNetwork.put(s.byNetwork, r)
+	}
+}
+
+func (s *Set) remove(r *Record) {
+	s.byKey, s.version = byKey.remove(s.byKey, r), s.version.minus(r.version)
+	if r.Network != 0 {
+		s.byNetwork = byNetwork.remove(s.byNetwork, r)
+	}
+}
+
 // WithoutNetwork returns the set without the records of a network, whatever their collection.
 func (s *Set) WithoutNetwork(id vl2.NetworkID) *Set {
 	var deletions []Record
-	byNetwork.ascend(s.get().byNetwork, &Record{Network: id}, func(r *Record) bool {
+	compare, root := s.treeOf(id)
+	compare.ascend(root, &Record{Network: id}, func(r *Record) bool {
 		if r.Network == id {
 			deletions = append(deletions, Record{Collection: r.Collection, Key: r.Key})
 		}
-		return r.Network == id
+		return r.Network == id || id == 0
 	})
 	return s.With(deletions...)
 }

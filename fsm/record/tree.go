@@ -5,17 +5,38 @@ package record
 type node struct {
 	record      *Record
 	left, right *node
-	size        int
+	size        int32
+	ofCluster   int32 // how many of its records belong to no network
 }
 
 // order compares the keys of two records.
 type order func(a, b *Record) int
 
+func newNode(r *Record, left, right *node) *node {
+	n := &node{record: r, left: left, right: right, size: 1}
+	if r.Network == 0 {
+		n.ofCluster = 1
+	}
+	for _, child := range [...]*node{left, right} {
+		if child != nil {
+			n.size, n.ofCluster = n.size+child.size, n.ofCluster+child.ofCluster
+		}
+	}
+	return n
+}
+
 func (n *node) len() int {
 	if n == nil {
 		return 0
 	}
-	return n.size
+	return int(n.size)
+}
+
+func (n *node) lenOfCluster() int {
+	if n == nil {
+		return 0
+	}
+	return int(n.ofCluster)
 }
 
 // with returns a node with the record of n, and other children.
@@ -23,7 +44,7 @@ func (n *node) with(left, right *node) *node {
 	if left == n.left && right == n.right {
 		return n
 	}
-	return &node{n.record, left, right, left.len() + right.len() + 1}
+	return newNode(n.record, left, right)
 }
 
 // split returns the records before a key, the one with it or nil, and those after it.
@@ -58,7 +79,7 @@ func join(first, second *node) *node {
 func (compare order) put(n *node, r *Record) *node {
 	if n == nil || r.priority >= n.record.priority {
 		before, _, after := compare.split(n, r)
-		return &node{r, before, after, before.len() + after.len() + 1}
+		return newNode(r, before, after)
 	}
 	if compare(r, n.record) < 0 {
 		return n.with(compare.put(n.left, r), n.right)
@@ -79,11 +100,11 @@ func (compare order) remove(n *node, key *Record) *node {
 	return join(n.left, n.right)
 }
 
-// countBefore returns the number of records before a key.
-func (compare order) countBefore(n *node, key *Record) (count int) {
+// countBefore returns the number of records before a key. sizeOf counts those of a tree.
+func (compare order) countBefore(n *node, key *Record, sizeOf func(*node) int) (count int) {
 	for n != nil {
 		if compare(n.record, key) < 0 {
-			count += n.left.len() + 1
+			count += sizeOf(n) - sizeOf(n.right)
 			n = n.right
 		} else {
 			n = n.left
@@ -107,6 +128,9 @@ func (compare order) ascend(n *node, from *Record, yield func(*Record) bool) boo
 func (compare order) diff(a, b *node, yield func(a, b *Record) bool) bool {
 	if a == b {
 		return true
+	}
+	if a != nil && b != nil && a.record == b.record {
+		return compare.diff(a.left, b.left, yield) && compare.diff(a.right, b.right, yield)
 	}
 	top := a
 	if a == nil || b != nil && b.record.priority > a.record.priority {

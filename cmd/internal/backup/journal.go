@@ -37,7 +37,7 @@ type change struct {
 type journal struct {
 	feed   *fsm.Feed
 	taking sync.Mutex // guards last; it comes before mu
-	last   *fsm.State
+	deltas *fsm.Deltas
 
 	mu        sync.Mutex // guards the following fields
 	start     position   // the state before the first change
@@ -77,15 +77,20 @@ func (j *journal) take() {
 	defer j.taking.Unlock()
 	states, missed := j.feed.Take()
 	if missed {
-		j.last, states = states[0], states[1:]
-		start := position{j.last.Index, j.last.Mark()}
-		j.update(func() { j.start, j.startTime, j.changes, j.size = start, j.last.Time, nil, 0 })
+		first := states[0]
+		j.deltas, states = fsm.NewDeltas(first), states[1:]
+		start := position{first.Index, first.Mark()}
+		j.update(func() { j.start, j.startTime, j.changes, j.size = start, first.Time, nil, 0 })
 	}
+	var added []change
+	size, now := 0, time.Now()
 	for _, next := range states {
-		if d := j.last.DeltaTo(next); d.Before != d.After {
-			j.update(func() { j.changes, j.size = append(j.changes, change{d, time.Now()}), j.size+d.Size() })
+		if d := j.deltas.To(next); d.Before != d.After {
+			added, size = append(added, change{d, now}), size+d.Size()
 		}
-		j.last = next
+	}
+	if len(added) > 0 {
+		j.update(func() { j.changes, j.size = append(j.changes, added...), j.size+size })
 	}
 }
 
