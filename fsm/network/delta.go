@@ -1,6 +1,7 @@
 package network
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
@@ -58,7 +59,7 @@ func (s *Set) compare(next *Set, thorough bool) *Delta {
 			old, before = before[0], before[1:]
 		}
 		d.putNetwork(old.Network, e.Network)
-		if thorough || old != e && old.Devices+added[e.ID] != e.Devices {
+		if lost := old.Devices + added[e.ID] - e.Devices; thorough || (old != e && lost != 0 && !d.dropRevoked(e.ID, lost)) {
 			d.dropDevices(e.ID)
 		}
 		if thorough {
@@ -105,11 +106,39 @@ func (d *Delta) putDevice(dev *Device) (isNew bool) {
 	return !known
 }
 
+// dropRevoked finds the devices that a network has lost among the new revocations, and reports whether these are all. So forgetting a
+// device does not read the others.
+func (d *Delta) dropRevoked(id vl2.NetworkID, lost int) bool {
+	var gone []*Device
+	for _, r := range d.next.Revocations(d.old.changed) {
+		if r.Network != id {
+			continue
+		}
+		dev, existed := d.old.Device(id, r.Device)
+		if _, stays := d.next.Device(id, r.Device); existed && !stays {
+			gone = append(gone, dev)
+		}
+	}
+	slices.SortFunc(gone, func(a, b *Device) int { return cmp.Compare(a.Address, b.Address) })
+	gone = slices.Compact(gone)
+	if len(gone) != lost {
+		return false
+	}
+	for _, dev := range gone {
+		d.dropDevice(dev)
+	}
+	return true
+}
+
+func (d *Delta) dropDevice(dev *Device) {
+	d.sum.remove(dev.hash())
+	d.goneDevices = append(d.goneDevices, dev)
+}
+
 func (d *Delta) dropDevices(id vl2.NetworkID) {
 	for dev := range d.old.Devices(id) {
 		if _, stays := d.next.Device(id, dev.Address); !stays {
-			d.sum.remove(dev.hash())
-			d.goneDevices = append(d.goneDevices, dev)
+			d.dropDevice(dev)
 		}
 	}
 }

@@ -16,8 +16,7 @@ func (w *Writer) checkNameFree(n *Network) error {
 		return nil
 	}
 	isStrict, lower := w.level >= distinctNamesLevel, lowerASCII(n.Name)
-	// The check looks only at the form. Comparing with the IDs that exist would reveal them to a token for one network.
-	if isStrict && looksLikeID(lower) && !strings.HasPrefix(n.ID.String(), lower) {
+	if isStrict && n.NameLooksLikeOtherID() {
 		return fmt.Errorf("%w name: %s could be taken for the ID of another network; choose another name", ErrInvalid, n.Name)
 	}
 	for other := range w.s.Networks() {
@@ -27,6 +26,13 @@ func (w *Writer) checkNameFree(n *Network) error {
 		}
 	}
 	return nil
+}
+
+// NameLooksLikeOtherID reports whether the name could be taken for the ID of another network. It looks only at the form: comparing with
+// the IDs that exist would reveal them to a token for one network.
+func (n *Network) NameLooksLikeOtherID() bool {
+	lower := lowerASCII(n.Name)
+	return looksLikeID(lower) && !strings.HasPrefix(n.ID.String(), lower)
 }
 
 // looksLikeID reports whether a text is the address of a controller followed by at least one more digit of a network ID.

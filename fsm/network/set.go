@@ -22,6 +22,7 @@ type Set struct {
 	changes  ordered.Tree[orderItem] // devices by the index of their last change
 	waiting  ordered.Tree[orderItem] // pending devices of each network, by Seen
 	admitted ordered.Tree[admission] // devices that are authorized anywhere
+	named    ordered.Tree[nameItem]
 
 	admissions Admissions
 
@@ -108,7 +109,15 @@ func byIP(a, b holderItem) bool {
 }
 
 func byOrder(a, b orderItem) bool {
-	return cmp.Or(cmp.Compare(a.network, b.network), cmp.Compare(a.order, b.order), cmp.Compare(a.in, b.in), cmp.Compare(a.device, b.device)) < 0
+	switch {
+	case a.network != b.network:
+		return a.network < b.network
+	case a.order != b.order:
+		return a.order < b.order
+	case a.in != b.in:
+		return a.in < b.in
+	}
+	return a.device < b.device
 }
 
 // emptySet is used in place of nil and the zero value.
