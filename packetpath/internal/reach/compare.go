@@ -1,12 +1,11 @@
 package reach
 
 import (
-	"cmp"
-	"fmt"
 	"iter"
 	"math"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 
 	"go4.org/netipx"
@@ -130,7 +129,9 @@ type comparison struct {
 	complete bool
 }
 
-func classOf(sides *[2]side) string { return fmt.Sprintf("%q %q", sides[0].class, sides[1].class) }
+func classOf(sides *[2]side) string {
+	return strconv.Itoa(len(sides[0].class)) + " " + sides[0].class + sides[1].class
+}
 
 func (c *comparison) add(k *kind) bool {
 	if len(c.kinds) == maxKinds {
@@ -151,14 +152,17 @@ const namedPerChange = 4
 
 // addDevices returns the gateways among the devices, before and after.
 func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Device]) (gateways [][2]*policy.Device) {
-	kinds := map[[3]string]*kind{}
+	kinds := map[[4]string]*kind{}
 	for was, is := range devices {
 		var sides [2]side
 		subjects := [2]*policy.Device{Device(was), Device(is)}
 		for i, d := range [2]*network.Device{was, is} {
-			if v := c.versions[i]; v.policy != nil {
+			switch v := c.versions[i]; {
+			case i == 1 && was == is && v.Stored == c.versions[0].Stored:
+				sides[1] = sides[0]
+			case v.policy != nil:
 				sides[i] = policySide(v.policy, policy.Endpoint{Device: subjects[i]})
-			} else {
+			default:
 				sample := v.Describe(d)
 				sides[i] = side{sample: sample, class: kindOf(v.Network, sample, v.selective)}
 			}
@@ -167,7 +171,7 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 			gateways = append(gateways, subjects)
 		}
 		c.devices++
-		key := [3]string{classOf(&sides), sides[0].owner(), sides[1].owner()}
+		key := [4]string{sides[0].class, sides[1].class, sides[0].owner(), sides[1].owner()}
 		k := kinds[key]
 		if k == nil {
 			k = &kind{first: is.Address, sides: sides}
@@ -177,7 +181,11 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 			kinds[key] = k
 		}
 		k.count++
-		k.names = append(k.names, cmp.Or(strings.TrimSpace(was.Name), was.Address.String()))
+		name := strings.TrimSpace(was.Name)
+		if name == "" {
+			name = was.Address.String()
+		}
+		k.names = append(k.names, name)
 	}
 	return gateways
 }

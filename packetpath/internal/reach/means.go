@@ -32,6 +32,11 @@ func Device(d *network.Device) *policy.Device {
 	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups(), Owner: d.Owner}
 }
 
+// IsGateway reports whether a route leads through a device.
+func IsGateway(n *network.Network, d *network.Device) bool {
+	return derive(n).words.IsGateway(Device(d))
+}
+
 // Root returns the root, which has the services of a network, as a device.
 func Root(n *network.Network) *policy.Device { return &policy.Device{Root: true, Tags: n.ServiceTags} }
 
@@ -68,11 +73,56 @@ func derive(n *network.Network) *derived {
 	key := weak.Make(n)
 	found, ok := known.Load(key)
 	if !ok {
-		if found, ok = known.LoadOrStore(key, newDerived(n)); !ok {
+		if found, ok = known.LoadOrStore(key, recent.derive(n)); !ok {
 			runtime.AddCleanup(n, func(key weak.Pointer[network.Network]) { known.Delete(key) }, key)
 		}
 	}
 	return found.(*derived) //nolint:forcetypeassert // the map has nothing else
+}
+
+// deriving are the settings that [newDerived] reads.
+const deriving = network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkTags | network.NetworkServices |
+	network.NetworkServiceTags | network.NetworkRoutes | network.NetworkGatewayRoutes | network.NetworkAssign
+
+// recent has the last policies that were compiled. One change meets its network as many copies: planned, tried, and applied.
+var recent recentlyDerived
+
+type recentlyDerived struct {
+	mu      sync.Mutex
+	entries [8]struct {
+		id    vl2.NetworkID
+		basis network.Basis
+		*derived
+	}
+	next int // to be replaced
+}
+
+func (r *recentlyDerived) derive(n *network.Network) *derived {
+	if n.Policy == "" {
+		return newDerived(n)
+	}
+	basis := n.BasisOf(deriving)
+	if d := r.find(n.ID, basis); d != nil {
+		return d
+	}
+	d := newDerived(n)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e := &r.entries[r.next]
+	e.id, e.basis, e.derived = n.ID, basis, d
+	r.next = (r.next + 1) % len(r.entries)
+	return d
+}
+
+func (r *recentlyDerived) find(id vl2.NetworkID, basis network.Basis) *derived {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.entries {
+		if e.id == id && e.basis == basis {
+			return e.derived
+		}
+	}
+	return nil
 }
 
 func newDerived(n *network.Network) *derived {

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 
 	"go4.org/netipx"
 )
@@ -92,9 +93,12 @@ func (n *Network) territories() (all []territory) {
 
 // internet returns the public addresses that have no route of their own.
 func (n *Network) internet() *netipx.IPSet {
-	holes := slices.Concat(private, notPublic, neverRouted, n.Subnets, n.narrowTargets())
-	return minus(setOf(allIPv4, publicIPv6), setOf(holes...))
+	return minus(publicHosts(), setOf(slices.Concat(n.Subnets, n.narrowTargets())...))
 }
+
+var publicHosts = sync.OnceValue(func() *netipx.IPSet {
+	return minus(setOf(allIPv4, publicIPv6), setOf(slices.Concat(private, notPublic, neverRouted)...))
+})
 
 // narrowTargets returns the targets of all routes but those to exit nodes.
 func (n *Network) narrowTargets() (all []netip.Prefix) {

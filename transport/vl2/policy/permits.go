@@ -1,7 +1,7 @@
 package policy
 
 import (
-	"fmt"
+	"encoding/binary"
 	"slices"
 
 	"go4.org/netipx"
@@ -176,17 +176,17 @@ const (
 // themselves, so their permits are united in all parts at once.
 func join(all []permit) []permit {
 	for _, part := range []parts{portsPart, sendersPart, sourcesPart, destinationsPart} {
-		var groups [][]permit
-		byKey := map[string]int{}
+		groups, byKey := make([][]permit, 0, len(all)), make(map[string]int, len(all))
 		for i := range all {
 			key := all[i].keyWithout(part)
-			if _, ok := byKey[key]; !ok {
-				byKey[key] = len(groups)
-				groups = append(groups, nil)
+			if at, ok := byKey[key]; ok {
+				groups[at] = append(groups[at], all[i])
+				continue
 			}
-			groups[byKey[key]] = append(groups[byKey[key]], all[i])
+			byKey[key] = len(groups)
+			groups = append(groups, all[i:i+1:i+1])
 		}
-		all = nil
+		all = make([]permit, 0, len(groups))
 		for _, group := range groups {
 			all = append(all, unite(group))
 		}
@@ -198,12 +198,14 @@ func (p *permit) keyWithout(ignored parts) string {
 	if p.purpose == laterFragments {
 		ignored = portsPart | sendersPart | sourcesPart | destinationsPart
 	}
-	key := fmt.Append(nil, p.purpose, p.also, p.isGateway, p.routed, p.sources == nil, p.destinations == nil)
+	key := append(make([]byte, 0, 128), byte(p.purpose))
+	key = appendFlags(key, p.isGateway, p.routed, p.sources == nil, p.destinations == nil)
+	key = appendIdentities(key, p.also[:])
 	if ignored&portsPart == 0 {
-		key = fmt.Append(key, p.ports)
+		key = appendFlags(appendSpans(appendSpans(key, p.ports.tcp), p.ports.udp), p.ports.ping, p.ports.other)
 	}
 	if ignored&sendersPart == 0 {
-		key = fmt.Append(key, p.oneOf)
+		key = appendIdentities(key, p.oneOf)
 	}
 	if ignored&sourcesPart == 0 {
 		key = appendSet(key, p.sources)
@@ -212,6 +214,32 @@ func (p *permit) keyWithout(ignored parts) string {
 		key = appendSet(key, p.destinations)
 	}
 	return string(key)
+}
+
+func appendFlags(key []byte, flags ...bool) []byte {
+	var bits byte
+	for i, isSet := range flags {
+		if isSet {
+			bits |= 1 << i
+		}
+	}
+	return append(key, bits)
+}
+
+func appendSpans(key []byte, all spans) []byte {
+	key = binary.AppendUvarint(key, uint64(len(all)))
+	for _, s := range all {
+		key = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(key, s.first), s.last)
+	}
+	return key
+}
+
+func appendIdentities(key []byte, all []identity) []byte {
+	key = binary.AppendUvarint(key, uint64(len(all)))
+	for _, id := range all {
+		key = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(id.address.Append(key), id.tag.ID), id.tag.Value)
+	}
+	return key
 }
 
 func appendSet(key []byte, set *netipx.IPSet) []byte {

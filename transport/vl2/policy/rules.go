@@ -79,10 +79,16 @@ type program struct {
 func (p *program) full() bool { return len(p.rules) > vl2.MaxRules }
 
 func (p *program) add(parts ...[]vl2.Rule) {
-	if !p.full() {
-		p.rules = append(p.rules, slices.Concat(parts...)...)
+	if p.full() {
+		return
+	}
+	for _, part := range parts {
+		p.rules = append(p.rules, part...)
 	}
 }
+
+// usualRules is enough for a device that a few sentences are about.
+const usualRules = 96
 
 func list(rules ...vl2.Rule) []vl2.Rule { return rules }
 
@@ -93,6 +99,7 @@ func (a *ACL) build(entries []Entry, d *Device) (_ []vl2.Rule, fits bool) {
 	}
 	n := a.Network
 	p := &program{network: n, hasIPv6: slices.ContainsFunc(n.Subnets, func(s netip.Prefix) bool { return s.Addr().Is6() })}
+	p.rules = make([]vl2.Rule, 0, usualRules)
 	routed := slices.DeleteFunc(slices.Clone(permits), func(p permit) bool { return !p.routed })
 	own := slices.DeleteFunc(permits, func(p permit) bool { return p.routed })
 	p.outbound(d, n.IsGateway(d))

@@ -8,7 +8,6 @@ import (
 
 	"go4.org/netipx"
 
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2/rules"
 )
 
@@ -204,7 +203,7 @@ func (v *vocabulary) meaning(t *token) (Word, error) {
 	if w, isRange, err := rangeOf(t); isRange {
 		return w, err
 	}
-	if address, err := vl1.ParseAddress(word); err == nil && address.String() == word {
+	if address, isAddress := addressIn(word); isAddress {
 		return Word{Kind: Addressed, address: address}, nil
 	}
 	if isMailAddress(word) {

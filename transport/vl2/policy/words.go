@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go4.org/netipx"
 	"golang.org/x/text/unicode/norm"
@@ -133,7 +134,12 @@ type Word struct {
 }
 
 // Fold returns a name as words compare it.
-func Fold(name string) string { return strings.ToLower(norm.NFC.String(singleSpaced(name))) }
+func Fold(name string) string {
+	if strings.ContainsFunc(name, func(c rune) bool { return c <= ' ' || c >= utf8.RuneSelf }) {
+		name = norm.NFC.String(singleSpaced(name))
+	}
+	return strings.ToLower(name)
+}
 
 // personOf returns the name of a person as words compare it. A person without an e-mail address is called "id:SUBJECT (LOGIN)". The
 // subject keeps its case, and the login does not count, because people can often choose it.
@@ -185,7 +191,7 @@ func (n *Network) meaning(text, word string) (Word, error) {
 	if strings.Contains(word, "/") {
 		return Word{}, fmt.Errorf(`%q is not a range such as 192.168.7.0/24; ports stand after "on"`, input.Clip(text))
 	}
-	if address, err := vl1.ParseAddress(word); err == nil && address.String() == word {
+	if address, isAddress := addressIn(word); isAddress {
 		return Word{Kind: Addressed, address: address}, nil
 	}
 	if values := n.valuesCalled(word); len(values) == 1 {
@@ -419,4 +425,13 @@ func (n *Network) Example(w *Word) (ip netip.Addr, ok bool) {
 		}
 	}
 	return netip.Addr{}, false
+}
+
+// addressIn returns the ZeroTier address that a folded word is.
+func addressIn(word string) (vl1.Address, bool) {
+	if len(word) != 2*vl1.AddressLen {
+		return 0, false
+	}
+	address, err := vl1.ParseAddress(word)
+	return address, err == nil
 }
