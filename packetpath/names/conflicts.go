@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -28,20 +29,20 @@ func DeviceConflicts(before, after *network.Set, id vl2.NetworkID, changed []vl1
 	if len(claims) == 0 {
 		return nil
 	}
-	claimed := func(name string) bool { return claims[name] != nil }
-	was, is, reserved := holders(before, id, domain, claimed), holders(after, id, domain, claimed), reservedNames(n)
-	warnings := map[vl1.Address][]string{}
+	reserved, warnings := reservedNames(n), map[vl1.Address][]string{}
+	holderBefore, holderAfter := holdersOf(before, id, domain, claims), holdersOf(after, id, domain, claims)
 	for name, devices := range claims {
+		was, is := holderBefore[name], holderAfter[name]
 		for _, a := range devices {
 			var warning string
 			switch {
 			case reserved[name] != "":
 				warning = fmt.Sprintf("%s.%s leads to %s, not to %s: choose another name", name, domain, reserved[name], a)
-			case is[name].Address != a:
-				warning = fmt.Sprintf("%s.%s leads to device %s, not to %s: rename one of them", name, domain, is[name].Address, a)
-			case was[name] != nil && claimOf(after, id, was[name].Address, domain) == name:
+			case is.Address != a:
+				warning = fmt.Sprintf("%s.%s leads to device %s, not to %s: rename one of them", name, domain, is.Address, a)
+			case was != nil && claimOf(after, id, was.Address, domain) == name:
 				warning = fmt.Sprintf("%s.%s now leads to %s, no longer to device %s: rename one of them",
-					name, domain, a, was[name].Address)
+					name, domain, a, was.Address)
 			default:
 				continue
 			}
@@ -63,13 +64,18 @@ func movedNames(before, after *network.Set, id vl2.NetworkID) (warnings []string
 	if !ok || !servedBefore {
 		return nil
 	}
+	if old == n {
+		return nil
+	}
 	was, taken := reservedNames(old), reservedNames(n)
 	maps.DeleteFunc(taken, func(name, by string) bool { return was[name] == by || was[name] == aRecord })
 	if len(taken) == 0 {
 		return nil
 	}
-	for name, d := range holders(before, id, Domain(old), func(name string) bool { return taken[name] != "" && was[name] == "" }) {
-		was[name] = "device " + d.Address.String()
+	for name, d := range holdersOf(before, id, Domain(old), taken) {
+		if was[name] == "" {
+			was[name] = "device " + d.Address.String()
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(taken)) {
 		if was[name] != "" {
@@ -96,15 +102,33 @@ func claimOf(set *network.Set, id vl2.NetworkID, a vl1.Address, domain string) s
 	return ""
 }
 
-// holders returns the device that goes first for each wanted name, in the order that label.go describes.
-func holders(set *network.Set, id vl2.NetworkID, domain string, wanted func(string) bool) map[string]*network.Device {
+// holder returns the device that goes first for a name, or nil.
+func holder(set *network.Set, id vl2.NetworkID, domain, name string) *network.Device {
+	return holdersOf(set, id, domain, map[string]bool{name: true})[name]
+}
+
+// holdersOf returns the device that goes first for each wanted name, in the order that label.go describes.
+func holdersOf[V any](set *network.Set, id vl2.NetworkID, domain string, wanted map[string]V) map[string]*network.Device {
 	first := map[string]*network.Device{}
-	for d := range set.Devices(id) {
-		if !d.Authorized || d.Name == "" {
-			continue
+	consider := func(d *network.Device) {
+		name := hostName(d.Name, domain)
+		if _, isWanted := wanted[name]; !isWanted || !d.Authorized || name == "" {
+			return
 		}
-		if name := hostName(d.Name, domain); wanted(name) && (first[name] == nil || d.Created < first[name].Created) {
+		if f := first[name]; f == nil || cmp.Or(cmp.Compare(d.Created, f.Created), cmp.Compare(d.Address, f.Address)) < 0 {
 			first[name] = d
+		}
+	}
+	const mostLookups = 8 // each reads all names that are not ASCII
+	if len(wanted) > mostLookups {
+		for d := range set.Devices(id) {
+			consider(d)
+		}
+	} else {
+		for name := range wanted {
+			for d := range set.CalledLike(id, name) {
+				consider(d)
+			}
 		}
 	}
 	for name := range first {

@@ -25,20 +25,20 @@ func FreeExcept(set *network.Set, n *network.Network, wanted string, inUse func(
 		return "", ""
 	}
 	domain := Domain(n)
-	taken := map[string]bool{}
-	for reserved := range reservedNames(n) {
-		taken[reserved] = true
-	}
-	for d := range set.Devices(n.ID) {
-		if d.Name != "" {
-			taken[spellingOf(d.Name, domain)] = true
+	reserved := reservedNames(n)
+	isTaken := func(key string) bool {
+		for d := range set.CalledLike(n.ID, key) {
+			if spellingOf(d.Name, domain) == key {
+				return true
+			}
 		}
+		return reserved[key] != ""
 	}
 	isFree := func(name string) bool {
 		key := spellingOf(name, domain)
 		first, _, _ := strings.Cut(key, ".")
 		_, isAddress := addressOf(key)
-		return !taken[key] && !isAddress && !slices.Contains(trustedNames, first) && !strings.HasSuffix(key, ".localhost")
+		return !isTaken(key) && !isAddress && !slices.Contains(trustedNames, first) && !strings.HasSuffix(key, ".localhost")
 	}
 	// The number must be part of the first label, which is cut after some length.
 	stem, _, _ := strings.Cut(strings.TrimLeft(wanted, ". "), ".")

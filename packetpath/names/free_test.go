@@ -14,8 +14,8 @@ func networkWithNames(tb testing.TB, names ...string) (*network.Set, *network.Ne
 	w := network.NewWriter(nil)
 	err := w.Network(1, 1, &network.Change{Op: network.NetworkCreate, Set: network.NetworkName | network.NetworkRecords, To: n})
 	for i := 0; i < len(names) && err == nil; i++ {
-		d := network.Device{Network: n.ID, Address: vl1.Address(1 + i), Name: names[i]}
-		err = w.Devices(2, 2, network.DeviceChanges{{Set: network.DeviceName, To: d}})
+		d := network.Device{Network: n.ID, Address: vl1.Address(1 + i), Name: names[i], Authorized: true}
+		err = w.Devices(2, 2, network.DeviceChanges{{Set: network.DeviceName | network.DeviceAuthorized, To: d}})
 	}
 	if err != nil {
 		tb.Fatal(err)

@@ -51,7 +51,7 @@ func ParseRecord(domain, line string) (dns.RR, error) {
 	case strings.Contains(strings.TrimPrefix(h.Name, "*."), "*"):
 		return refuse("* is only allowed as the first label")
 	}
-	if _, err := dns.PackRR(rr, make([]byte, dns.MaxMsgSize), 0, nil, false); err != nil {
+	if _, err := dns.PackRR(rr, make([]byte, min(dns.Len(rr)+1, dns.MaxMsgSize)), 0, nil, false); err != nil {
 		return refuse("%v", err)
 	}
 	return rr, nil

@@ -71,12 +71,12 @@ func (a *Admission) Command(state *fsm.State, d *network.Device, now int64) fsm.
 	return fsm.Devices{DeviceChanges: network.DeviceChanges{change}}
 }
 
-// FreeName is [names.Free] for the name of the admission. A device that names itself does not get a name that the policy or a route
-// has.
+// FreeName is [names.Free] for the name of the admission. A device that names itself does not get a name that the policy, a route
+// or a record has.
 func (a *Admission) FreeName(set *network.Set, n *network.Network) (name, key string) {
 	p, _ := reach.Policy(n) // one with a mistake gives no rights
 	return names.FreeExcept(set, n, a.Name, func(name string) bool {
-		isReferredTo := (p != nil && p.Names(name)) || routeNames(n, name)
+		isReferredTo := (p != nil && p.Names(name)) || routeNames(n, name) || names.RecordsLeadTo(n, name)
 		return isReferredTo && (!a.Vouched || name != a.Name)
 	})
 }

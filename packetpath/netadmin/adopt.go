@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
@@ -19,13 +18,14 @@ import (
 
 var _ admin.Adopter = (*Service)(nil)
 
-// AdoptNetworks implements [admin.Adopter]. Networks keep their names, even if others have them.
+// AdoptNetworks implements [admin.Adopter]. A network whose name another one has gets the end of its ID appended.
 func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption) (existing []vl2.NetworkID, err error) {
 	takeover, err := svc.takeover(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	_, err = svc.decide(guard.By(ctx, guard.Adoption), "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
+	ctx = guard.By(ctx, guard.Adoption)
+	_, err = svc.decide(ctx, "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
 		if existing = []vl2.NetworkID{}; takeover != nil {
 			commands = append(commands, takeover)
 		}
@@ -46,7 +46,7 @@ func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption
 			commands = append(commands, more...)
 		}
 		if q.DryRun {
-			return nil, tryAdoption(state, commands, q.Networks)
+			return nil, svc.tryAdoption(ctx, state, commands, q.Networks)
 		}
 		admin.Expect(ctx, existing)
 		return commands, nil
@@ -114,7 +114,7 @@ func poolsLast(n *network.Network, changes network.DeviceChanges) network.Device
 }
 
 // tryAdoption returns why the commands would be refused, or why [admin.Introduce] would fail after them.
-func tryAdoption(state *fsm.State, commands []fsm.Command, all []admin.Adopted) error {
+func (svc *Service) tryAdoption(ctx context.Context, state *fsm.State, commands []fsm.Command, all []admin.Adopted) error {
 	for _, c := range commands {
 		if n, ok := c.(*fsm.Network); ok {
 			if err := state.CheckCommand(&fsm.Network{Change: state.Networks.Downgrade(&n.Change)}); err != nil {
@@ -123,7 +123,7 @@ func tryAdoption(state *fsm.State, commands []fsm.Command, all []admin.Adopted) 
 		}
 	}
 	if len(commands) > 0 {
-		if _, err := state.Try(&fsm.Batch{Commands: commands}, time.Now()); err != nil {
+		if _, err := svc.guard.Try(ctx, state, commands, svc.view.Clock().Now()); err != nil {
 			return err
 		}
 	}

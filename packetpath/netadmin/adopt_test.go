@@ -78,7 +78,7 @@ func TestDryAdoptionChecksTheLevel(t *testing.T) {
 	for _, want := range []error{nil, fsm.ErrFeature} {
 		commands, err := c.adoption(&n)
 		if err == nil {
-			err = tryAdoption(&state, commands, nil)
+			err = c.tryAdoption(t.Context(), &state, commands, nil)
 		}
 		if !errors.Is(err, want) {
 			t.Errorf("dry run with %v: %v, want %v", n.Set, err, want)

@@ -20,16 +20,15 @@ const (
 
 // effectsOf returns what a change does to the devices of a network: what they lose, and what cannot work. It compares two states, so it
 // is the same for every kind of request, and for a preview. It reads all devices only if the change concerns all of them.
-func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
-	old, existed := before.Network(id)
-	n, exists := after.Network(id)
-	if !exists {
+func effectsOf(before, after *network.Set, c *changedNetwork) []admin.Effect {
+	id, old, n, existed := c.id, c.old, c.n, c.old != nil
+	if n == nil {
 		return deletionEffects(old)
 	}
 	if !existed {
 		old = &network.Entry{Network: &network.Network{ID: id}}
 	}
-	changed := changedDevices(before, after, id)
+	changed := c.remaining()
 	compared, settled := slices.Values(changed), after
 	if old.Network != n.Network && old.BasisOf(addressing) != n.BasisOf(addressing) {
 		settled = after.Settled(id)
@@ -64,8 +63,10 @@ func effectsOf(before, after *network.Set, id vl2.NetworkID) []admin.Effect {
 	}
 	list.addUnknownAudience(after, old.Network, n.Network)
 	list.addServices(before, after, old, n)
-	list.addPolicy(before, after, old, n, changed)
-	list.addTests(before, after, id)
+	list.addPolicy(before, after, old, n, c.devices)
+	if c.mayAffectTests(before, after) {
+		list.addTests(before, after, id)
+	}
 	list.addNames(before, after, id, changed)
 	return list.finish()
 }
@@ -78,15 +79,11 @@ func deletionEffects(old *network.Entry) []admin.Effect {
 	return []admin.Effect{{Kind: "network-deleted", Text: text, Devices: old.Authorized}}
 }
 
-// changedDevices returns the devices of a network that are new or different in after.
-func changedDevices(before, after *network.Set, id vl2.NetworkID) (all []*network.Device) {
-	since := before.Changed()
-	if before != after && since == after.Changed() {
-		since-- // one entry has changed both, for example by expiring a revocation first
-	}
-	for d := range after.ChangedDevices(since) {
-		if was, _ := before.Device(id, d.Address); d.Network == id && was != d {
-			all = append(all, d)
+// remaining returns the changed devices that exist after the change.
+func (c *changedNetwork) remaining() (all []*network.Device) {
+	for _, d := range c.devices {
+		if d.is != nil {
+			all = append(all, d.is)
 		}
 	}
 	return all
@@ -239,13 +236,18 @@ func (l *effectList) addOpening(set *network.Set, old, n *network.Entry) {
 	if old.Public || !n.Public {
 		return
 	}
+	var out []*network.Device
 	for d := range set.Devices(n.ID) {
 		if !d.Authorized {
-			l.addDevice("not-kept-out", d.Address, func() string {
-				return d.Label() + " is not authorized, but a public network does not keep it out"
-			})
+			out = append(out, d)
 		}
 	}
+	const kind, text = "not-kept-out", " is not authorized, but a public network does not keep it out"
+	named := min(len(out), namedDevices)
+	for _, d := range out[:named] {
+		l.add(admin.Effect{Kind: kind, Text: d.Label() + text, Device: d.Address, Devices: 1})
+	}
+	l.all = append(l.all, aboutDevices(kind, "it does not keep these out either", out[named:])...)
 }
 
 // addNames names the DNS names that lead to something else than before, or than they should.

@@ -1,7 +1,9 @@
 package netadmin
 
 import (
+	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -16,7 +18,7 @@ import (
 )
 
 // addPolicy names the words of a policy that do not fit the devices. It reads all devices only if the change concerns the policy.
-func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry, changed []*network.Device) {
+func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry, changed []changedDevice) {
 	if old.Policy == "" && n.Policy == "" {
 		return
 	}
@@ -25,26 +27,62 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 	}
 	differs := old.Network != n.Network && old.BasisOf(PolicyMeaning) != n.BasisOf(PolicyMeaning)
 	p, _ := reach.Policy(n.Network) // it is a flaw
+	if p == nil {
+		return
+	}
+	var versions, remaining []*network.Device // of the changed devices
 	movesRights, movesNames := false, false
 	for _, d := range changed {
-		was, _ := before.Device(n.ID, d.Address)
-		movesRights = movesRights || reach.ChangesTags(n.Network, was, d)
-		movesNames = movesNames || p != nil && p.Names(d.Name)
+		if d.was != nil {
+			versions = append(versions, d.was)
+		}
+		if d.is != nil {
+			versions, remaining = append(versions, d.is), append(remaining, d.is)
+			movesRights = movesRights || reach.ChangesTags(n.Network, d.was, d.is)
+			movesNames = movesNames || p.Names(d.is.Name)
+		}
 	}
-	if p != nil && differs {
+	if differs {
 		l.addUnreached(p, n.Network, old.Network)
 	}
 	if movesRights && !differs {
-		l.addUnfit(p, slices.Values(each(changed, reach.Device)))
+		l.addUnfit(p, slices.Values(each(remaining, reach.Device)))
 	}
-	if p != nil && (differs || movesRights || movesNames || n.Devices < old.Devices) {
-		known := misfits(before, old)
-		for _, e := range misfits(after, n) {
-			if !slices.ContainsFunc(known, func(o admin.Effect) bool { return o.Kind == e.Kind && o.Subject == e.Subject }) {
-				l.add(e)
-			}
+	if !differs && !movesRights && !movesNames && n.Devices >= old.Devices {
+		return
+	}
+	concerns, candidates := func(*policy.Word) bool { return true }, after.Devices(n.ID)
+	if !differs {
+		concerns, candidates = isAboutAnyOf(versions), slices.Values(remaining)
+	}
+	if found := misfits(after, n, concerns); len(found) > 0 {
+		isSame := func(a, b admin.Effect) bool { return a.Kind == b.Kind && a.Subject == b.Subject }
+		l.all = append(l.all, absent(misfits(before, old, concerns), found, isSame)...)
+	}
+	d := firstWithoutAddress(n.Network, candidates)
+	if d != nil && (old.Policy == "" || firstWithoutAddress(old.Network, before.Devices(n.ID)) == nil) {
+		text := fmt.Sprintf("the policy drops the frames of devices such as %s, which have no address from the network: "+
+			"record one that was set on the device with rootctl network device set --add-address", d.Label())
+		l.add(admin.Effect{Kind: "policy-no-address", Text: text, Device: d.Address})
+	}
+}
+
+// isAboutAnyOf returns whether a word means one of some devices, or is spelled like its name.
+func isAboutAnyOf(devices []*network.Device) func(*policy.Word) bool {
+	subjects := each(devices, reach.Device)
+	return func(w *policy.Word) bool {
+		text := policy.Fold(w.Text)
+		return slices.ContainsFunc(subjects, func(d *policy.Device) bool { return w.Means(d) || policy.Fold(d.Name) == text })
+	}
+}
+
+func firstWithoutAddress(n *network.Network, devices iter.Seq[*network.Device]) *network.Device {
+	for d := range devices {
+		if d.Authorized && len(n.Addresses(d)) == 0 {
+			return d
 		}
 	}
+	return nil
 }
 
 // addUnreached names the services and the gateways that no sentence leads to. If old is not nil, it names only those that are new.
@@ -99,50 +137,97 @@ func PolicyNotes(n *network.Network, targets []netip.Prefix) (notes []string) {
 	return notes
 }
 
-// misfits returns the words of a policy that mean no device, or other devices than their author may think.
-func misfits(set *network.Set, n *network.Entry) (all []admin.Effect) {
+// misfits returns those of some words of a policy that mean no device, or other devices than their author may think.
+func misfits(set *network.Set, n *network.Entry, concerns func(*policy.Word) bool) (all []admin.Effect) {
 	p, _ := reach.Policy(n.Network) // it is a flaw
 	if p == nil {
 		return nil
 	}
-	devices := takeCensus(set, n)
+	devices := &census{deviceNames: deviceNames{set: set, id: n.ID}, n: n.Network}
 	for m := range p.Mentions {
 		line, w := m.Line, &m.Word
-		kind, text := devices.misfit(p.Network, w)
-		if text != "" && !slices.ContainsFunc(all, func(e admin.Effect) bool { return e.Subject == policy.Fold(w.Text) }) {
+		if slices.ContainsFunc(all, func(e admin.Effect) bool { return e.Subject == policy.Fold(w.Text) }) || !concerns(w) {
+			continue
+		}
+		if kind, text := devices.misfit(p.Network, w); text != "" {
 			text = fmt.Sprintf("line %d of the policy: %s", line, text)
 			mayBeEmpty := kind == "policy-nobody" && (w.Kind == policy.Grouped || w.Kind == policy.Tagged || p.Expects(w))
 			all = append(all, admin.Effect{Kind: kind, Subject: policy.Fold(w.Text), Text: text, Minor: mayBeEmpty})
 		}
 	}
-	if d := devices.withoutAddress; d != nil {
-		text := fmt.Sprintf("the policy drops the frames of devices such as %s, which have no address from the network: "+
-			"record one that was set on the device with rootctl network device set --add-address", d.Label())
-		all = append(all, admin.Effect{Kind: "policy-no-address", Text: text, Device: d.Address})
-	}
 	return all
 }
 
-// census is what the devices of a network are called.
-type census struct {
-	named          map[string][]*network.Device // by the folded name, and by the address
-	groups         map[string]bool
-	tagged         map[vl2.Tag]*policy.Device // one holder of each value
-	withoutAddress *network.Device            // an authorized one; may be nil
+// deviceNames finds the devices of a network by the names that a policy has for them. Those that only wait do not count.
+type deviceNames struct {
+	set     *network.Set
+	id      vl2.NetworkID
+	lookups int
+	all     map[string][]*network.Device // see [deviceNames.byName]
 }
 
-func takeCensus(set *network.Set, n *network.Entry) *census {
-	c := &census{named: map[string][]*network.Device{}, groups: map[string]bool{}, tagged: map[vl2.Tag]*policy.Device{}}
-	for _, t := range n.ServiceTags {
-		c.tagged[t] = reach.Root(n.Network)
+// called returns the devices that have a name or an address, ascending by address.
+func (c *deviceNames) called(name string) (found []*network.Device) {
+	const mostLookups = 64 // each reads all names that are not ASCII
+	name = policy.Fold(name)
+	c.lookups++
+	if c.lookups > mostLookups {
+		return c.byName()[name]
 	}
-	for d := range set.Devices(n.ID) {
-		if d.Pending() {
-			continue
+	for d := range c.set.CalledLike(c.id, name) {
+		if !d.Pending() && policy.Fold(d.Name) == name {
+			found = append(found, d)
 		}
+	}
+	if a, err := vl1.ParseAddress(name); err == nil {
+		if d, known := c.set.Device(c.id, a); known && !d.Pending() {
+			found = append(found, d)
+		}
+	}
+	slices.SortFunc(found, func(a, b *network.Device) int { return cmp.Compare(a.Address, b.Address) })
+	return slices.Compact(found)
+}
+
+// byName returns the devices by their folded names, and by their addresses. The first call reads all devices.
+func (c *deviceNames) byName() map[string][]*network.Device {
+	if c.all != nil {
+		return c.all
+	}
+	c.all = map[string][]*network.Device{}
+	for d := range c.set.Devices(c.id) {
 		for _, word := range slices.Compact([]string{policy.Fold(d.Name), d.Address.String()}) {
-			c.named[word] = append(c.named[word], d)
+			if word != "" && !d.Pending() {
+				c.all[word] = append(c.all[word], d)
+			}
 		}
+	}
+	return c.all
+}
+
+// census is what the devices of a network are called, and which groups and tags they have.
+type census struct {
+	deviceNames
+	n *network.Network
+
+	read   vl1.Address // the devices below it are in groups and tagged
+	groups map[string]bool
+	tagged map[vl2.Tag]*policy.Device // one holder of each value
+}
+
+// readUntil reads further devices until a condition on the groups and tags holds, and reports whether it does.
+func (c *census) readUntil(holds func() bool) bool {
+	if c.groups == nil {
+		c.groups, c.tagged = map[string]bool{}, map[vl2.Tag]*policy.Device{}
+		for _, t := range c.n.ServiceTags {
+			c.tagged[t] = reach.Root(c.n)
+		}
+	}
+	if holds() {
+		return true
+	}
+	for d := range c.set.DevicesFrom(c.id, c.read) {
+		c.read = d.Address + 1
+		known := len(c.groups) + len(c.tagged)
 		for _, t := range d.Tags {
 			if c.tagged[t] == nil {
 				c.tagged[t] = reach.Device(d)
@@ -151,23 +236,24 @@ func takeCensus(set *network.Set, n *network.Entry) *census {
 		for _, group := range d.Groups() {
 			c.groups[group] = true
 		}
-		if c.withoutAddress == nil && d.Authorized && len(n.Addresses(d)) == 0 {
-			c.withoutAddress = d
+		if len(c.groups)+len(c.tagged) > known && holds() {
+			return true
 		}
 	}
-	return c
+	return false
 }
 
 func (c *census) misfit(words *policy.Network, w *policy.Word) (kind, text string) {
-	called := c.named[policy.Fold(w.Text)]
+	called := c.called(w.Text)
+	isHeld := func() bool { return slices.ContainsFunc(slices.Collect(maps.Values(c.tagged)), w.Means) }
 	other := slices.IndexFunc(called, func(d *network.Device) bool { return !w.Means(reach.Device(d)) })
 	switch {
 	case other >= 0:
 		const text = "%s does not mean the device with this name, because it has another meaning: write %s for that device"
 		return "policy-not-meant", fmt.Sprintf(text, w.Text, called[other].Address)
-	case w.Kind == policy.Grouped && !c.groups[w.Name]:
+	case w.Kind == policy.Grouped && !c.readUntil(func() bool { return c.groups[w.Name] }):
 		return "policy-nobody", fmt.Sprintf("no device is known to be in group %s; a person's groups count from their next sign-in", w.Name)
-	case w.Kind == policy.Tagged && !slices.ContainsFunc(slices.Collect(maps.Values(c.tagged)), w.Means):
+	case w.Kind == policy.Tagged && !c.readUntil(isHeld):
 		return "policy-nobody", fmt.Sprintf("no device has the tag %s yet", w.Name)
 	case w.Kind == policy.Addressed && len(called) == 0:
 		return "policy-nobody", "the network has no device " + w.Text
@@ -184,6 +270,7 @@ func (c *census) misfit(words *policy.Network, w *policy.Word) (kind, text strin
 func (c *census) guess(words *policy.Network, name string) string {
 	const mostDevices = 5000 // each is compared letter by letter
 	known := []string{"everybody", "internet"}
+	c.readUntil(func() bool { return false })
 	for group := range c.groups {
 		if policy.Fold(group) == name {
 			return "; the group of the sign-in is group=" + group
@@ -197,8 +284,8 @@ func (c *census) guess(words *policy.Network, name string) string {
 	for _, s := range words.Services {
 		known = append(known, s.Name)
 	}
-	if len(c.named) <= 2*mostDevices {
-		known = append(known, slices.Sorted(maps.Keys(c.named))...)
+	if n, _ := c.set.Network(c.id); n.Devices-n.Pending <= mostDevices {
+		known = append(known, slices.Sorted(maps.Keys(c.byName()))...)
 	}
 	if similar := input.Similar(name, known); similar != "" {
 		return "; did you mean " + similar + "?"

@@ -103,14 +103,18 @@ func filtersNames(n *network.Network, service string, d *network.Device) bool {
 	if !ok || !s.Names {
 		return false
 	}
+	if len(n.Addresses(d)) == 0 {
+		return false // rules may match its static address, which is unknown
+	}
+	if p, _ := reach.Policy(n); p != nil && len(s.Addresses) > 0 { // one with a mistake allows nothing
+		from, to := p.Party(policy.Endpoint{Device: reach.Device(d)}), p.Party(policy.Endpoint{Service: s.Addresses[0]})
+		return !p.Granted(from, to).Contains(policy.PortSetOf(policy.Ports{Protocol: "udp", First: 53, Last: 53}))
+	}
 	described := describeLogged(n)
 	described.RulesSource = ""
 	// The root is not the controller of an adopted network, but rules that name its address are rare.
 	to, _ := described.ServiceDevice(service, n.ID.Controller())
 	from := &admin.Device{Address: d.Address, IPs: n.Addresses(d)}
-	if len(from.IPs) == 0 {
-		return false // rules may match its static address, which is unknown
-	}
 	from.Authorized, from.Capabilities, from.Name, from.Groups = true, d.Capabilities, d.Name, d.Groups()
 	from.Owner = d.Owner
 	from.Tags = each(d.Tags, func(t vl2.Tag) admin.DeviceTag { return admin.DeviceTag(t) })

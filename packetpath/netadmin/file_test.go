@@ -351,7 +351,7 @@ func TestTestsGuardEveryWayIn(t *testing.T) {
 	if _, err := c.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{out}}); err != nil {
 		t.Fatalf("a test keeps a device in: %v", err)
 	}
-	wantParts(t, fmt.Sprint(effectsOf(before, c.view.State().Networks, id)), "fails: laptop is not authorized")
+	wantParts(t, fmt.Sprint(effectsBetween(before, c.view.State().Networks)), "fails: laptop is not authorized")
 	if err := setRules(fromOperator, "accept;", "drop dport 25; accept;"); err != nil {
 		t.Errorf("a test that fails already holds up other rules: %v", err)
 	}
@@ -373,4 +373,9 @@ func BenchmarkApplyFile(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+// effectsBetween returns the effects of a change of one network.
+func effectsBetween(before, after *network.Set) []admin.Effect {
+	return effectsOf(before, after, changesBetween(before, after, before.DeltaTo(after))[0])
 }

@@ -42,18 +42,21 @@ var checks = []struct {
 	{ruleEnded, deciding, (*review).keepOwnersBlocked},
 	{ruleEnded, deciding, (*review).keepDevicesBlocked},
 	{ruleEnded, deciding, (*review).keepDecisionsOnRights},
+	{ruleEnded, deciding, (*review).keepRightsRevoked},
 	{ruleTime, deciding, (*review).extendLimitingTags},
 	{ruleTime, deciding, (*review).endWithoutGain},
-	{ruleReferences, deciding, (*review).refuseTakenNames},
+	{ruleReferences, deciding, (*review).keepNamesWithTheirDevices},
 	{ruleReferences, deciding, (*review).followRenames},
+	{ruleReferences, deciding, (*review).followRenamesInRecords},
 	{ruleReferences, deciding, (*review).spareAddresses},
+	{ruleLimits, deciding, (*review).keepNetworkNamesDistinct},
 	{ruleLimits, deciding, (*review).checkPoliciesAndTests},
 	{ruleSuccess, deciding, (*review).findAddresses},
 
 	{ruleGains, reporting, (*review).tellReach},
 	{ruleSuccess, reporting, (*review).tellEffects},
+	{ruleSuccess, reporting, (*review).tellIdleEnds},
 	{ruleReferences, reporting, (*review).tellLostReferences},
-	{ruleLimits, reporting, (*review).tellSharedNetworkNames},
 	{ruleGains, reporting, (*review).tellLiftedBlocks},
 	{ruleGains, reporting, (*review).tellRoutes},
 	{ruleSeen, reporting, (*review).checkPlan}, // last, because it reads the effects of the others
@@ -89,7 +92,7 @@ type changedNetwork struct {
 	id      vl2.NetworkID
 	old, n  *network.Entry  // nil where it does not exist
 	devices []changedDevice // none if the network is deleted
-	census  *census         // see [review.called]
+	named   *deviceNames    // see [review.called]
 }
 
 // changedDevice is a device that differs. It is nil where it does not exist.
@@ -97,25 +100,31 @@ type changedDevice struct{ was, is *network.Device }
 
 func newReview(c *guard.Change, holders Holders) *review {
 	r := &review{Change: c, before: c.Before.Networks, after: c.After.Networks, holders: holders, told: slices.Clip(c.Amended)}
+	r.networks = changesBetween(r.before, r.after, c.Delta)
+	return r
+}
+
+// changesBetween sorts what differs between two states by its networks.
+func changesBetween(before, after *network.Set, delta *network.Delta) (all []*changedNetwork) {
 	byID := map[vl2.NetworkID]*changedNetwork{}
 	of := func(id vl2.NetworkID) *changedNetwork {
 		if byID[id] == nil {
 			changed := &changedNetwork{id: id}
-			changed.old, _ = r.before.Network(id)
-			changed.n, _ = r.after.Network(id)
-			byID[id], r.networks = changed, append(r.networks, changed)
+			changed.old, _ = before.Network(id)
+			changed.n, _ = after.Network(id)
+			byID[id], all = changed, append(all, changed)
 		}
 		return byID[id]
 	}
-	for old, n := range c.Delta.ChangedNetworks() {
+	for old, n := range delta.ChangedNetworks() {
 		of(cmp.Or(n, old).ID)
 	}
-	for was, is := range c.Delta.ChangedDevices() {
+	for was, is := range delta.ChangedDevices() {
 		if changed := of(cmp.Or(is, was).Network); changed.n != nil {
 			changed.devices = append(changed.devices, changedDevice{was, is})
 		}
 	}
-	return r
+	return all
 }
 
 // devices yields the changed devices with their networks.

@@ -64,7 +64,8 @@ func (r *review) keepDevicesBlocked() guard.Finding {
 	}
 	var found []*network.Device
 	for _, d := range r.devices {
-		if d.admits() && d.was != nil && d.was.ShutOut() && (d.was.Barred() || !r.comesBy(guard.Invitation, guard.SignIn)) {
+		readmits := d.admits() && d.was != nil && d.was.ShutOut() && (d.was.Barred() || !r.comesBy(guard.Invitation, guard.SignIn))
+		if readmits || (d.isUnblockedForNewOwner() && r.comesBy(guard.File, guard.Table)) {
 			found = append(found, d.was)
 		}
 	}
@@ -72,7 +73,12 @@ func (r *review) keepDevicesBlocked() guard.Finding {
 		return guard.Finding{}
 	}
 	return refuse("nothing was changed, because these devices were blocked, or their access has ended: "+deviceList(found),
-		"leave them unauthorized, or authorize them again with --readmit")
+		"leave them unauthorized and with their owners, or add --readmit")
+}
+
+// isUnblockedForNewOwner reports whether a blocked device becomes one whose access has merely ended, because it is given away.
+func (d changedDevice) isUnblockedForNewOwner() bool {
+	return d.was != nil && d.is != nil && d.was.Barred() && d.is.Lapsed && d.is.Owner != d.was.Owner
 }
 
 // keepDecisionsOnRights keeps an invitation or a sign-in from replacing a tag that an operator has set, and from giving back a right that
@@ -90,6 +96,45 @@ func (r *review) keepDecisionsOnRights() guard.Finding {
 		}
 	}
 	return a.finding()
+}
+
+// keepRightsRevoked refuses a file or a table that gives back what an operator has taken from the grants of a device: it may have been
+// written before that. A restore takes the grants from the present state.
+func (r *review) keepRightsRevoked() guard.Finding {
+	if !r.comesBy(guard.File, guard.Table) || r.Request.Readmit {
+		return guard.Finding{}
+	}
+	var found []*network.Device
+	for c, d := range r.devices {
+		if d.was != nil && d.was.Ended != nil && d.is != nil && d.regainsRight(r.widensIn(c)) {
+			found = append(found, d.was)
+		}
+	}
+	if len(found) == 0 {
+		return guard.Finding{}
+	}
+	return refuse("nothing was changed, because these devices would get back a tag or a right that was revoked: "+deviceList(found),
+		"leave it out, or give it back with --readmit")
+}
+
+// regainsRight reports whether the device gets something that an operator has revoked.
+func (d changedDevice) regainsRight(widens reach.WidensFunc) bool {
+	ended := d.was.Ended
+	isRevokedTag := func(t vl2.Tag) bool { return isRevokedRight(d.is, ended, t, widens) }
+	isRevokedCapability := func(id uint32) bool { return slices.Contains(ended.Capabilities, id) }
+	return slices.ContainsFunc(absent(d.was.Tags, d.is.Tags, equal), isRevokedTag) ||
+		slices.ContainsFunc(absent(d.was.Capabilities, d.is.Capabilities, equal), isRevokedCapability) ||
+		(ended.Bridge && d.is.Bridge && !d.was.Bridge)
+}
+
+// isRevokedRight reports whether an operator has taken a tag from a device. A tag that only limits the device is not a right.
+func isRevokedRight(d *network.Device, ended *network.Ended, t vl2.Tag, widens reach.WidensFunc) bool {
+	if !slices.Contains(ended.Tags, t) {
+		return false
+	}
+	with := reach.WithValueOf(d, &network.Device{Tags: []vl2.Tag{t}}, t.ID)
+	without := reach.WithValueOf(d, new(network.Device), t.ID)
+	return !widens(with, without) || widens(without, with)
 }
 
 // hasNewGrant reports whether the device has got a further reason for its access.
@@ -124,19 +169,12 @@ func isOnlyByHand(d *network.Device, t vl2.Tag) bool {
 	return slices.Contains(d.Grants[0].Tags, t) && !slices.ContainsFunc(grantedTags(d), replaces)
 }
 
-// withoutRevoked returns a device whose grants lack what an operator has revoked. A tag that only limits the device is not a right.
+// withoutRevoked returns a device whose grants lack what an operator has revoked.
 func withoutRevoked(d *network.Device, widens reach.WidensFunc) *network.Device {
 	if d.Ended == nil {
 		return d
 	}
-	isRevoked := func(t vl2.Tag) bool {
-		if !slices.Contains(d.Ended.Tags, t) {
-			return false
-		}
-		with := reach.WithValueOf(d, &network.Device{Tags: []vl2.Tag{t}}, t.ID)
-		without := reach.WithValueOf(d, new(network.Device), t.ID)
-		return !widens(with, without) || widens(without, with)
-	}
+	isRevoked := func(t vl2.Tag) bool { return isRevokedRight(d, d.Ended, t, widens) }
 	grants := d.Reasons()
 	for i := range grants[1:] {
 		g := &grants[1+i]
@@ -153,12 +191,14 @@ func withoutRevoked(d *network.Device, widens reach.WidensFunc) *network.Device 
 
 // tellLiftedBlocks names each device whose block ends, unless the request has said just that.
 func (r *review) tellLiftedBlocks() guard.Finding {
-	var readmitted, ofBlocked, forgotten, endless []*network.Device
+	var readmitted, ofBlocked, forgotten, givenAway, endless []*network.Device
 	for _, d := range r.devices {
 		switch {
 		case d.was == nil || !d.was.ShutOut():
 		case d.is == nil && d.was.Barred() && !r.namesDevices():
 			forgotten = append(forgotten, d.was)
+		case d.isUnblockedForNewOwner():
+			givenAway = append(givenAway, d.is)
 		case !d.admits():
 		case r.hasBlockedOwner(d.is):
 			ofBlocked = append(ofBlocked, d.is)
@@ -170,6 +210,7 @@ func (r *review) tellLiftedBlocks() guard.Finding {
 	}
 	notes := slices.Concat(
 		aboutDevices("block-forgotten", "blocked earlier, and forgotten now, so that an invitation or a sign-in can let them in", forgotten),
+		aboutDevices("block-forgotten", "no longer blocked, so that an invitation or their new owner can let them in", givenAway),
 		aboutDevices("access-without-end", "their access had ended, and now has no end", endless),
 	)
 	for i := range notes {

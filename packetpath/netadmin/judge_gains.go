@@ -1,6 +1,7 @@
 package netadmin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -33,18 +34,46 @@ func versionOf(n *network.Entry) reach.Version {
 	return reach.Version{Stored: n.Network, Network: describeLogged(n.Network), Describe: describe}
 }
 
-// tellReach names who gains and who loses whom. It reads all devices only if the change concerns the policy.
+// Gains returns who reaches more in another state of the networks, or takes another route, in sentences. It is for a restore that has no
+// running cluster, and so no log to guard.
+func Gains(now, then *network.Set) (all []string) {
+	r := &review{Change: &guard.Change{Request: &guard.Request{Way: guard.Restore}}, before: now, after: then}
+	for _, c := range changesBetween(now, then, now.DeltaTo(then)) {
+		r.networks = []*changedNetwork{c}
+		for _, e := range slices.Concat(r.tellReach().Effects, r.tellRoutes().Effects) {
+			if e.Kind != "reach-lost" {
+				all = append(all, fmt.Sprintf("in network %s: %s", cmp.Or(c.n.Name, c.id.String()), e.Text))
+			}
+		}
+	}
+	return all
+}
+
+// mayMoveRights reports whether a device that stays may reach others, or be reached by others, than before.
+func (c *changedNetwork) mayMoveRights() bool {
+	if c.old.Policy != "" || c.n.Policy != "" {
+		movesRights := func(d changedDevice) bool { return d.staysIn() && reach.ChangesRights(c.n.Network, d.was, d.is) }
+		return c.differsIn(PolicyMeaning) || slices.ContainsFunc(c.devices, movesRights)
+	}
+	hasOtherRights := func(d changedDevice) bool {
+		return d.staysIn() && (!slices.Equal(d.was.Tags, d.is.Tags) || !slices.Equal(d.was.Capabilities, d.is.Capabilities))
+	}
+	const deciding = network.NetworkRules | network.NetworkTags | network.NetworkCapabilities
+	return c.differsIn(deciding) || (c.hasOwnRules() && slices.ContainsFunc(c.devices, hasOtherRights))
+}
+
+// tellReach names who gains and who loses whom. It reads all devices only if the change concerns the policy or the rules.
 func (r *review) tellReach() guard.Finding {
 	var l effectList
 	for _, c := range r.networks {
-		if !c.stays() || (c.old.Policy == "" && c.n.Policy == "") {
-			continue
-		}
-		movesRights := func(d changedDevice) bool { return d.staysIn() && reach.ChangesRights(c.n.Network, d.was, d.is) }
-		if !c.differsIn(PolicyMeaning) && !slices.ContainsFunc(c.devices, movesRights) {
+		if !c.stays() || !c.mayMoveRights() {
 			continue
 		}
 		found := reach.Compare(versionOf(c.old), versionOf(c.n), r.staying(c))
+		if c.old.Policy == "" && c.n.Policy == "" {
+			l.addGainsByRules(found)
+			continue
+		}
 		l.addChanges("reach-gained", found.Gains)
 		const most = 8
 		l.addChanges("reach-lost", found.Losses[:min(len(found.Losses), most)])
@@ -52,11 +81,22 @@ func (r *review) tellReach() guard.Finding {
 			l.addf("reach-lost", "", "there are %d more such losses", more)
 		}
 		if !found.Complete {
-			const text = "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too"
-			l.addf("reach-gained", "", text)
+			l.addf("reach-gained", "", notAllCompared)
 		}
 	}
 	return guard.Finding{Effects: l.all}
+}
+
+const notAllCompared = "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too"
+
+// addGainsByRules stops no change: rules are only tried with samples.
+func (l *effectList) addGainsByRules(found reach.Comparison) {
+	for _, c := range found.Gains {
+		l.add(admin.Effect{Kind: "reach-gained", Text: c.Text, Device: c.Device, Devices: c.Devices, Minor: true})
+	}
+	if !found.Complete {
+		l.add(admin.Effect{Kind: "reach-gained", Text: notAllCompared, Minor: true})
+	}
 }
 
 func (l *effectList) addChanges(kind string, changes []reach.Change) {

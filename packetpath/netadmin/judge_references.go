@@ -1,6 +1,7 @@
 package netadmin
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2/policy"
@@ -49,33 +51,98 @@ func (d changedDevice) hasOtherName() bool {
 	return d.was == nil || d.is == nil || (d.was.Name != d.is.Name && policy.Fold(d.was.Name) != policy.Fold(d.is.Name))
 }
 
-// called returns the devices that have a name after the change. The first call reads all devices of the network.
+// called returns the devices that have a name after the change.
 func (r *review) called(c *changedNetwork, name string) []*network.Device {
-	if c.census == nil {
-		c.census = takeCensus(r.after, c.n)
+	if c.named == nil {
+		c.named = &deviceNames{set: r.after, id: c.id}
 	}
-	return c.census.named[policy.Fold(name)]
+	return c.named.called(name)
 }
 
-// refuseTakenNames refuses to give a second device a name that the policy or a route has for another one. An author who
-// writes the policy in the same change means all devices with that name.
-func (r *review) refuseTakenNames() guard.Finding {
+// keepNamesWithTheirDevices refuses to give a second device a name that the policy, a route or a record has for another one. A device
+// that returns may find that its name has gone to its replacement. An operator is warned of that, but nobody would be after an invitation,
+// a sign-in or the request of a front end.
+func (r *review) keepNamesWithTheirDevices() guard.Finding {
 	for c, d := range r.devices {
-		if r.comesBy(guard.Restore) || c.old == nil || d.is == nil || !d.hasOtherName() || !refersToName(c.n.Network, d.is.Name) {
+		returnsUnseen := d.admits() && r.comesBy(guard.Invitation, guard.SignIn, guard.FrontEnd)
+		if r.comesBy(guard.Restore) || c.old == nil || d.is == nil || (!d.hasOtherName() && !returnsUnseen) {
 			continue
 		}
-		if r.networkFields(c.id)&network.NetworkPolicy != 0 {
-			continue
-		}
-		for _, other := range r.called(c, d.is.Name) {
-			was := r.before.DeviceOrEmpty(c.id, other.Address)
-			if other != d.is && other.Authorized && policy.Fold(was.Name) == policy.Fold(d.is.Name) {
-				why := fmt.Sprintf("the policy or a route has the name %s, which means %s", d.is.Name, other.Label())
-				return refuse(why, "choose another name, or first block or forget that device; for several devices, use a tag")
-			}
+		other := cmp.Or(r.holderInRecords(c, d), r.holderInWords(c, d))
+		switch {
+		case other == nil:
+		case r.isByOperator():
+			why := fmt.Sprintf("the policy, a route or a DNS record has the name %s, which means %s", d.is.Name, other.Label())
+			return refuse(why, "choose another name, or first block or forget that device; for several devices, use a tag")
+		default:
+			next := *d.is
+			next.Name, _ = (&Admission{Name: d.is.Name}).FreeName(r.after, c.n.Network)
+			var a amendment
+			a.set(&next, network.DeviceName)
+			a.tell("name-in-use", &next, "has a new name, because %s means %s now", d.is.Name, other.Label())
+			return a.finding()
 		}
 	}
 	return guard.Finding{}
+}
+
+// holderInWords returns another device that the policy or a route means by the name of a device, or nil. An author who writes the policy
+// in the same change means all devices with that name.
+func (r *review) holderInWords(c *changedNetwork, d changedDevice) *network.Device {
+	if !refersToName(c.n.Network, d.is.Name) || r.networkFields(c.id)&network.NetworkPolicy != 0 {
+		return nil
+	}
+	for _, other := range r.called(c, d.is.Name) {
+		was := r.before.DeviceOrEmpty(c.id, other.Address)
+		if other != d.is && other.Authorized && policy.Fold(was.Name) == policy.Fold(d.is.Name) {
+			return other
+		}
+	}
+	return nil
+}
+
+// holderInRecords returns the device that loses the target of a record to this one, or nil. Of two with one name, DNS takes the older.
+func (r *review) holderInRecords(c *changedNetwork, d changedDevice) *network.Device {
+	if !names.RecordsLeadTo(c.old.Network, d.is.Name) || names.Holder(r.after, c.n.Network, d.is.Name) != d.is {
+		return nil
+	}
+	was := names.Holder(r.before, c.old.Network, d.is.Name)
+	if was == nil || was.Address == d.is.Address {
+		return nil
+	}
+	if is := r.after.DeviceOrEmpty(c.id, was.Address); is.Authorized && is.Name == was.Name {
+		return is
+	}
+	return nil
+}
+
+// followRenamesInRecords keeps the DNS records that lead to a device at that device. If the same change gives its old name to another
+// one, that is a replacement, and they stay. A file has its own records.
+func (r *review) followRenamesInRecords() (f guard.Finding) {
+	for _, c := range r.networks {
+		if !c.stays() || !r.isByOperator() || r.comesBy(guard.File) {
+			continue
+		}
+		next := *c.n.Network
+		for _, d := range c.devices {
+			if !d.staysIn() || d.was.Name == d.is.Name || !names.RecordsLeadTo(&next, d.was.Name) {
+				continue
+			}
+			heir := names.Holder(r.after, c.n.Network, d.was.Name)
+			isReplaced := heir != nil && r.before.DeviceOrEmpty(c.id, heir.Address).Name != heir.Name
+			if isReplaced || names.Holder(r.before, c.old.Network, d.was.Name) != d.was {
+				continue
+			}
+			next.Records = names.FollowingRename(r.after, &next, d.was.Name, d.is)
+			text := fmt.Sprintf("the DNS records that led to %s follow the new name of %s", d.was.Name, d.is.Label())
+			f.Effects = append(f.Effects, admin.Effect{Kind: "name-followed", Text: text, Device: d.is.Address, Devices: 1, Minor: true})
+		}
+		if !slices.Equal(next.Records, c.n.Records) {
+			change := network.Change{Set: network.NetworkRecords | network.NetworkRevision, To: next}
+			f.Amendment = append(f.Amendment, &fsm.Network{Change: change})
+		}
+	}
+	return f
 }
 
 // followRenames puts the new name of a device into the policy, the tests and the routes. If the same change gives the old name to another
@@ -233,12 +300,21 @@ func (r *review) namedAddresses() map[vl1.Address][]netip.Addr {
 	return named
 }
 
-// tellLostReferences names the words of routes whose device has gone.
+// tellLostReferences names the words of routes and the targets of records whose device has gone.
 func (r *review) tellLostReferences() (f guard.Finding) {
 	for c, d := range r.devices {
-		if d.was != nil && d.was.Name != "" && d.hasOtherName() && routeNames(c.n.Network, d.was.Name) && len(r.called(c, d.was.Name)) == 0 {
-			text := fmt.Sprintf("a route still has the name %s, and no device is called so any more", d.was.Name)
-			f.Effects = append(f.Effects, admin.Effect{Kind: "route-audience", Subject: d.was.Name, Text: text, Device: d.was.Address})
+		if d.was == nil || d.was.Name == "" || !d.hasOtherName() {
+			continue
+		}
+		tell := func(kind, what string) {
+			text := fmt.Sprintf("%s still has the name %s, and no device is called so any more", what, d.was.Name)
+			f.Effects = append(f.Effects, admin.Effect{Kind: kind, Subject: d.was.Name, Text: text, Device: d.was.Address})
+		}
+		if routeNames(c.n.Network, d.was.Name) && len(r.called(c, d.was.Name)) == 0 {
+			tell("route-audience", "a route")
+		}
+		if d.was.Authorized && names.RecordsLeadTo(c.n.Network, d.was.Name) && names.Holder(r.after, c.n.Network, d.was.Name) == nil {
+			tell("name-moved", "a DNS record")
 		}
 	}
 	return f

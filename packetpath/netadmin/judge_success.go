@@ -7,9 +7,9 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/transport/admin"
 )
 
 // A success is true: what was asked for works, or the answer says what does not.
@@ -94,30 +94,26 @@ func AddressNotes(set *network.Set, n *network.Network) (notes []string) {
 func (r *review) tellEffects() (f guard.Finding) {
 	for _, c := range r.networks {
 		if !r.comesBy(guard.Restore) {
-			f.Effects = slices.Concat(f.Effects, effectsOf(r.before, r.after, c.id), rangeEffects(r.Before, r.After, c.id))
+			f.Effects = slices.Concat(f.Effects, effectsOf(r.before, r.after, c), rangeEffects(r.Before, r.After, c.id))
 		}
 	}
 	return f
 }
 
-// tellSharedNetworkNames names a network that gets the name of another one. The log refuses that to an operator. A front end, another
-// controller or a backup cannot choose another name.
-func (r *review) tellSharedNetworkNames() (f guard.Finding) {
-	var count map[string]int
-	for _, c := range r.networks {
-		if c.n == nil || c.n.Name == "" || (c.old != nil && c.old.Name == c.n.Name) {
-			continue
-		}
-		if count == nil {
-			count = map[string]int{}
-			for n := range r.after.Networks() {
-				count[n.Name]++
+// tellIdleEnds names the devices for which an end of access was asked, and that have no access.
+func (r *review) tellIdleEnds() (f guard.Finding) {
+	var idle []*network.Device
+	for _, command := range r.Commands {
+		devices, _ := command.(fsm.Devices)
+		for i := range devices.DeviceChanges {
+			c := &devices.DeviceChanges[i]
+			if c.Set&network.DeviceUntil == 0 || c.To.Until == 0 {
+				continue
+			}
+			if d := r.after.DeviceOrEmpty(c.To.Network, c.To.Address); !d.Authorized {
+				idle = append(idle, d)
 			}
 		}
-		if count[c.n.Name] > 1 {
-			text := fmt.Sprintf("another network is called %s, too: name network %s by its ID, or rename it", c.n.Name, c.id)
-			f.Effects = append(f.Effects, admin.Effect{Kind: "network-name", Subject: c.n.Name, Text: text})
-		}
 	}
-	return f
+	return guard.Finding{Effects: aboutDevices("no-end", "these get no end of access, because they are not authorized", idle)}
 }

@@ -16,7 +16,7 @@ import (
 // widensIn returns the comparison of two states of a device, in a network as it is after the change. Rules have no sentences, so they are
 // tried with the other devices, once for each pair of tags.
 func (r *review) widensIn(c *changedNetwork) reach.WidensFunc {
-	hasOwnRules := c.n.Policy == "" && (len(c.n.Capabilities) > 0 || !bytes.Equal(c.n.Rules, vl2.AppendRules(nil, vl2.DefaultRules())))
+	hasOwnRules := c.hasOwnRules()
 	return func(was, is *network.Device) bool {
 		if widens := reach.Widens(c.n.Network, was, is); widens || !hasOwnRules {
 			return widens
@@ -30,6 +30,11 @@ func (r *review) widensIn(c *changedNetwork) reach.WidensFunc {
 		}
 		return r.tried[key]
 	}
+}
+
+// hasOwnRules reports whether the network has rules after the change that can tell devices apart.
+func (c *changedNetwork) hasOwnRules() bool {
+	return c.n.Policy == "" && (len(c.n.Capabilities) > 0 || !bytes.Equal(c.n.Rules, vl2.AppendRules(nil, vl2.DefaultRules())))
 }
 
 func gainsByRules(set *network.Set, n *network.Entry, was, is *network.Device) bool {

@@ -57,7 +57,7 @@ func newPolicyAPI(t *testing.T) *Service {
 	return c
 }
 
-func setLevel(t *testing.T, c *Service, level int) {
+func setLevel(t testing.TB, c *Service, level int) {
 	t.Helper()
 	if _, err := c.log.Change(t.Context(), "finalize", &fsm.Set{Key: "feature_level", Value: fmt.Sprint(level)}); err != nil {
 		t.Fatal(err)

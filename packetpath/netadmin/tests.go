@@ -3,13 +3,16 @@ package netadmin
 import (
 	"fmt"
 	"iter"
+	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // The member that takes a change runs the tests, not the state machine: all versions must apply the log alike, and the evaluator changes
@@ -42,6 +45,61 @@ func (r *review) checkPoliciesAndTests() guard.Finding {
 		}
 	}
 	return guard.Finding{}
+}
+
+// mayAffectTests reports whether the tests must run for a change. They read all devices, which most changes of a few devices can spare:
+// nothing follows from a name that no sentence has, or from one more or less of many devices that a policy cannot tell apart.
+func (c *changedNetwork) mayAffectTests(before, after *network.Set) bool {
+	const mostDevices = 8 // the search for others like it can read all devices for each
+	if len(c.n.Tests) == 0 {
+		return false
+	}
+	if c.old == nil || c.old.Network != c.n.Network || len(c.devices) > mostDevices {
+		return true
+	}
+	text := policy.Fold(strings.Join(c.n.Tests, " ") + " " + c.n.Policy)
+	isSingledOut := func(d *network.Device) bool {
+		isNamed := d.Name != "" && strings.Contains(text, policy.Fold(d.Name))
+		return isNamed || strings.Contains(text, d.Address.String()) || reach.IsGateway(c.n.Network, d)
+	}
+	isOneOfMany := func(d *network.Device) bool {
+		others := 0 // two of them stand for any pair
+		for other := range after.Devices(c.id) {
+			if other.Authorized && areAlike(d, other) && !isSingledOut(other) && other == before.DeviceOrEmpty(c.id, other.Address) {
+				others++
+			}
+			if others == 2 {
+				return true
+			}
+		}
+		return false
+	}
+	for _, d := range c.devices {
+		for _, version := range []*network.Device{d.was, d.is} {
+			switch {
+			case version == nil:
+			case isSingledOut(version):
+				return true
+			case d.keepsWhatRulesSee():
+			case c.n.Policy == "" || !isOneOfMany(version):
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// areAlike reports whether only their names and addresses tell two devices apart for a policy.
+func areAlike(a, b *network.Device) bool {
+	isSameFamily := func(x, y netip.Addr) bool { return x.Is4() == y.Is4() }
+	return a.Owner == b.Owner && slices.Equal(a.Tags, b.Tags) && slices.Equal(a.Groups(), b.Groups()) &&
+		slices.EqualFunc(a.Addresses, b.Addresses, isSameFamily)
+}
+
+// keepsWhatRulesSee reports whether rules and policies can tell the device from what it was by its name at most.
+func (d changedDevice) keepsWhatRulesSee() bool {
+	return d.staysIn() && areAlike(d.was, d.is) && slices.Equal(d.was.Addresses, d.is.Addresses) &&
+		slices.Equal(d.was.Capabilities, d.is.Capabilities) && d.was.Bridge == d.is.Bridge
 }
 
 // addTests names the tests that a change breaks.

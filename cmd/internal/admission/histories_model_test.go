@@ -13,8 +13,8 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// The model knows who reaches whom, through which gateway, and what was ended. It reads the policy by itself, and so shares no code with
-// the rules that it checks.
+// The model knows who reaches whom, through which gateway, where a DNS record leads, and what was ended. It reads the policy by itself,
+// and so shares no code with the rules that it checks.
 
 // fact is one right: a device reaches another on a port, or a range through another.
 type fact struct {
@@ -30,12 +30,14 @@ type observation struct {
 	devices map[vl1.Address]*network.Device
 	roles   map[vl1.Address]string
 	facts   map[fact]bool
+	target  string      // of the DNS record
+	www     vl1.Address // the device that has this name; 0: none
 }
 
 func (o *observation) isIn(a vl1.Address) bool { return o.devices[a] != nil && o.devices[a].Authorized }
 
 func (o *observation) String() string {
-	text := fmt.Sprintf("%q %v", o.n.Policy, o.n.GatewayRoutes)
+	text := fmt.Sprintf("%q %v %q", o.n.Policy, o.n.GatewayRoutes, o.n.Records)
 	for _, a := range slices.Sorted(maps.Keys(o.devices)) {
 		d := o.devices[a]
 		text += fmt.Sprintf("\n  %s in=%v barred=%v role=%s owner=%s %v %v", d.Label(), d.Authorized, d.Barred(), o.roles[a], d.Owner,
@@ -58,6 +60,12 @@ func (h *history) observe() *observation {
 	}
 	for line := range strings.Lines(o.n.Policy) {
 		o.addSentence(strings.Fields(line), in)
+	}
+	o.target = strings.TrimPrefix(o.n.Records[0], "www CNAME ")
+	for _, d := range in { // of two with one name, DNS takes the older
+		if (d.Name == o.target || isAddress(o.target, d)) && (o.www == 0 || d.Created < o.devices[o.www].Created) {
+			o.www = d.Address
+		}
 	}
 	holder, isHeld := o.set.Holder(h.id, routerIP)
 	for _, d := range in {
@@ -92,7 +100,11 @@ func (o *observation) addSentence(words []string, in []*network.Device) {
 }
 
 func (o *observation) means(word string, d *network.Device) bool {
-	return slices.Contains([]string{"everybody", d.Name, d.Address.String(), d.Owner, o.roles[d.Address]}, word)
+	return slices.Contains([]string{"everybody", d.Name, d.Owner, o.roles[d.Address]}, word) || isAddress(word, d)
+}
+
+func isAddress(word string, d *network.Device) bool {
+	return len(word) == 2*vl1.AddressLen && word == d.Address.String()
 }
 
 func (o *observation) refersTo(name string) bool {
@@ -141,7 +153,12 @@ func (h *history) judge(s *step, before, now *observation) error {
 	if s.isStale && s.err == nil {
 		return errors.New("a stale page was saved")
 	}
+	var names []string
 	for n := range now.set.Networks() {
+		if slices.Contains(names, strings.ToLower(n.Name)) {
+			return errors.New("two networks are called " + n.Name)
+		}
+		names = append(names, strings.ToLower(n.Name))
 		if strings.Contains(n.Policy, idleSentence) {
 			return errors.New("a policy with an exception that does nothing was saved")
 		}
@@ -157,7 +174,22 @@ func (h *history) judge(s *step, before, now *observation) error {
 			return fmt.Errorf("device %s: %w", a, err)
 		}
 	}
-	return judgeFacts(s, before, now)
+	return cmp.Or(judgeRecord(s, before, now), judgeFacts(s, before, now))
+}
+
+// judgeRecord checks that the DNS record stays with its device. A file and an archive have their own records and names.
+func judgeRecord(s *step, before, now *observation) error {
+	isFromEarlier := s.way == guard.Restore || s.way == guard.File
+	switch {
+	case before.www == now.www || isFromEarlier:
+	case now.isIn(before.www) && !s.tells("now leads to", now.www.String()):
+		return fmt.Errorf("the record has left %s for %s, and nobody was told", before.www, now.www)
+	case now.www != 0 && (s.way == guard.Invitation || s.way == guard.SignIn) && before.set.DeviceOrEmpty(before.n.ID, now.www).Name == "":
+		if !isAddress(now.target, now.devices[now.www]) {
+			return fmt.Errorf("%s has given itself the name that the record has", now.www)
+		}
+	}
+	return nil
 }
 
 func (s *step) isByName() bool { return s.way == guard.Command || s.way == guard.FrontEnd }
@@ -184,6 +216,10 @@ func (h *history) judgeAdmission(s *step, a vl1.Address, before, now *observatio
 }
 
 func (h *history) judgeRole(s *step, a vl1.Address, before, now *observation) error {
+	isRoleBack := h.ended.revoked[a] && before.roles[a] != "admin" && now.roles[a] == "admin"
+	if isRoleBack && !s.isByName() && !s.readmit && s.way != guard.Restore && h.level >= network.EndedLevel {
+		return errors.New("its revoked role is back")
+	}
 	if s.way != guard.Invitation && s.way != guard.SignIn && s.way != guard.Timer && s.way != guard.Revocation {
 		isExtended := s.isByName() && s.device == a && strings.HasPrefix(s.what, "authorize")
 		if isExtended && before.roles[a] == "guest" && now.roles[a] != "guest" {
@@ -194,9 +230,6 @@ func (h *history) judgeRole(s *step, a vl1.Address, before, now *observation) er
 	if role, isSet := h.ended.byHand[a]; isSet && now.roles[a] != role {
 		return fmt.Errorf("an operator has made it %s, and now it is %q", role, now.roles[a])
 	}
-	if h.ended.revoked[a] && before.roles[a] != "admin" && now.roles[a] == "admin" && h.level >= network.EndedLevel {
-		return errors.New("its revoked role is back")
-	}
 	return nil
 }
 
@@ -206,14 +239,17 @@ func judgeReferences(s *step, a vl1.Address, before, now *observation) error {
 	if slices.Contains(is.Addresses, routerIP) && !slices.Contains(was.Addresses, routerIP) && !s.routes && !isFromEarlier {
 		return errors.New("it has got the address of the router by chance")
 	}
-	if is.Name == was.Name || !before.refersTo(is.Name) || s.way == guard.Restore {
+	isUnattended := s.way == guard.Invitation || s.way == guard.SignIn
+	returnsUnseen := !was.Authorized && is.Authorized && (isUnattended || s.noAnswer)
+	if (is.Name == was.Name && !returnsUnseen) || !before.refersTo(is.Name) || s.way == guard.Restore {
 		return nil
 	}
-	if s.way == guard.Invitation || s.way == guard.SignIn {
+	if isUnattended && is.Name != was.Name {
 		return fmt.Errorf("it has given itself the name %s", is.Name)
 	}
+	isStillMeant := before.n.Policy == now.n.Policy && now.refersTo(is.Name)
 	for other, d := range before.devices {
-		if before.n.Policy == now.n.Policy && d.Name == is.Name && now.isIn(other) && now.devices[other].Name == is.Name {
+		if other != a && isStillMeant && d.Name == is.Name && now.isIn(other) && now.devices[other].Name == is.Name {
 			return fmt.Errorf("it shares the name %s with %s", is.Name, other)
 		}
 	}
@@ -227,14 +263,15 @@ func (h *history) followEndings(s *step, a vl1.Address, before, now *observation
 	if s.limited && h.ended.blocked[a] && h.ended.people[was.Owner] && (is == nil || isGivenAway) {
 		return errors.New("the role networks has taken it from its blocked owner")
 	}
-	if is == nil || is.Authorized || isGivenAway {
+	isLifted := isGivenAway && (s.isByName() || s.readmit) && s.tells("no longer blocked", a.String())
+	if is == nil || is.Authorized || isLifted {
 		delete(h.ended.blocked, a)
 	}
 	mayWriteTags := s.way == guard.File || s.way == guard.Table || s.way == guard.Restore || s.way == guard.FrontEnd
 	if is == nil || (mayWriteTags && was != is) {
 		delete(h.ended.byHand, a)
 	}
-	if is == nil || now.roles[a] == "admin" || (mayWriteTags && was != is) {
+	if is == nil || now.roles[a] == "admin" {
 		delete(h.ended.revoked, a)
 	}
 	return nil

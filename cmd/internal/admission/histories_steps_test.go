@@ -24,9 +24,9 @@ var stepsByWay = map[guard.Way][]func(*history) *step{
 	guard.Command: {
 		(*history).authorize, (*history).authorize, (*history).block, (*history).forget, (*history).rename, (*history).setRole,
 		(*history).give, (*history).placeRouter, (*history).savePolicy, (*history).saveOpenPage, (*history).setAudience,
-		(*history).confirm, (*history).confirm,
+		(*history).confirm, (*history).confirm, (*history).renameNetwork,
 	},
-	guard.FrontEnd:   {(*history).sendRecordBack},
+	guard.FrontEnd:   {(*history).sendRecordBack, (*history).sendRecordBack, (*history).sendRecordBack, (*history).renameNetworkAtFrontEnd},
 	guard.File:       {(*history).applyFile},
 	guard.Table:      {(*history).importTable},
 	guard.Adoption:   {(*history).adopt},
@@ -60,7 +60,7 @@ func (nobodySeen) Seen(context.Context, *network.Entry, vl1.Address, vl1.Address
 func (nobodySeen) CloneSources(vl1.Address) []netip.Addr     { return nil }
 func (nobodySeen) Foreign(vl1.Address) *admin.UpstreamDevice { return nil }
 
-// setUp makes a network with a policy, a router, an exit node and a rule for sign-ins.
+// setUp makes a network with a policy, a router, an exit node, a DNS record and a rule for sign-ins.
 func (h *history) setUp() {
 	c := must(admin.NewNetwork("home", subnet.String(), false, nil))
 	c.ID, c.Routes = h.id, append(c.Routes, admin.NetworkRoute{Target: lan, Via: routerIP})
@@ -70,7 +70,9 @@ func (h *history) setUp() {
 	must(h.networks.ImportDevices(h.operator(), &admin.DeviceImport{Network: h.id, File: []byte(table)}))
 	c = h.policyChange(false)
 	c.GatewayRoutes = h.exitRoute("kiosk", oneOf(h, "staff", "admin"))
-	c.Mark(&c.GatewayRoutes)
+	c.Services = []admin.NetworkService{{Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.20.0.53")}}}
+	c.Records = []string{"www CNAME " + oneOf(h, "nas", "kiosk", "vps")}
+	c.Mark(&c.GatewayRoutes, &c.Services, &c.Records)
 	must(h.networks.ChangeNetwork(h.operator(), c))
 	must(h.SetSignInPolicy(h.operator(), &admin.SignInPolicy{
 		Network: h.id, Domains: []string{"example.net"}, ForSeconds: 900,
@@ -105,11 +107,11 @@ func (h *history) stored(a vl1.Address) *network.Device {
 	return h.state().Networks.DeviceOrEmpty(h.id, a)
 }
 
-// anyName is one that the policy or a route may have, or a new one.
+// anyName is one that the policy, a route or a record may have, or a new one.
 func (h *history) anyName() string {
 	h.names++
 	fresh := fmt.Sprint("pc", h.names)
-	return oneOf(h, "nas", "kiosk", fresh, fresh)
+	return oneOf(h, "nas", "nas", "kiosk", "kiosk", "vps", fresh, fresh, fresh, fresh)
 }
 
 // wordFor returns the name of a device, or else everybody.
@@ -274,6 +276,26 @@ func (h *history) setAudience() *step {
 	return h.changeNetwork(fmt.Sprint("exit node for ", c.GatewayRoutes[0].For), c)
 }
 
+func (h *history) anyNetworkName() string { return oneOf(h, "home", "lab", "Lab") }
+
+func (h *history) networkRename() *admin.Change {
+	c := &admin.Change{ID: h.id}
+	c.Name = h.anyNetworkName()
+	c.Mark(&c.Name)
+	return c
+}
+
+func (h *history) renameNetwork() *step {
+	c := h.networkRename()
+	return h.changeNetwork("call the network "+c.Name, c)
+}
+
+func (h *history) renameNetworkAtFrontEnd() *step {
+	c := h.networkRename()
+	_, err := netadmin.NewFrontEnds(h.networks, nil).ChangeNetwork(h.ctx, c)
+	return &step{what: "call the network " + c.Name, err: err}
+}
+
 // confirmation is a change whose warnings an operator is looking at.
 type confirmation struct {
 	change *admin.Change
@@ -331,7 +353,8 @@ func (h *history) applyFile() *step {
 
 func (h *history) importTable() *step {
 	a := h.anyDevice()
-	table := oneOf(h, "address,name\n%s,%s\n", "address,name,authorized\n%s,%s,yes\n", "address,name,tags\n%s,%s,role=staff\n")
+	table := oneOf(h, "address,name\n%s,%s\n", "address,name,authorized\n%s,%s,yes\n", "address,name,tags\n%s,%s,role=staff\n",
+		"address,name,tags\n%s,%s,role=admin\n")
 	q := &admin.DeviceImport{Network: h.id, File: fmt.Appendf(nil, table, a, h.anyName()), Readmit: oneOf(h, true, false, false)}
 	s := &step{what: fmt.Sprintf("import %q, readmit %v", q.File, q.Readmit), device: a, readmit: q.Readmit}
 	s.renames = !strings.Contains(table, "tags")
@@ -349,17 +372,17 @@ func (h *history) importTable() *step {
 	return s
 }
 
-// adopt takes the network over once more, with a device that it may have blocked, and another one, whose policy may be wrong.
+// adopt takes the network over once more, with a device that it may have blocked, and another one, whose name or policy may be wrong.
 func (h *history) adopt() *step {
 	d := admin.DeviceChange{Address: h.anyDevice(), DeviceSettings: admin.DeviceSettings{Authorized: true}}
 	d.Mark(&d.Authorized)
 	other := admin.Change{ID: h.id + 1}
-	other.Policy = roleLine + oneOf(h, idleSentence, "staff reaches guest")
-	other.Mark(&other.Policy)
+	other.Name, other.Policy = h.anyNetworkName(), roleLine+oneOf(h, idleSentence, "staff reaches guest")
+	other.Mark(&other.Name, &other.Policy)
 	devices := []admin.DeviceChange{d}
 	both := []admin.Adopted{{Change: admin.Change{ID: h.id}, Devices: devices}, {Change: other, Devices: devices}}
 	_, err := h.networks.AdoptNetworks(h.operator(), &admin.NetworksAdoption{Networks: both})
-	return &step{what: fmt.Sprintf("adopt %q", other.Policy), err: err}
+	return &step{what: fmt.Sprintf("adopt %s with %q", other.Name, other.Policy), err: err}
 }
 
 // redeem may make an invitation, and uses one that was made.

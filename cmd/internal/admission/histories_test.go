@@ -53,12 +53,12 @@ func TestHistories(t *testing.T) {
 	}
 	counts, failures := map[string]int{}, 0
 	for seed := *firstHistory; seed < *firstHistory+*histories && failures < 5; seed++ {
-		inBubble(t, func(t *testing.T) {
-			if err := runHistory(t, seed, "", counts); err != nil {
-				failures++
-				t.Errorf("seed %d: %v", seed, err)
-			}
-		})
+		var err error
+		inBubble(t, func(t *testing.T) { err = runHistory(t, seed, "", counts) })
+		if err != nil { // a failure in the bubble would end the test
+			failures++
+			t.Errorf("seed %d: %v", seed, err)
+		}
 	}
 	for _, what := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%9d %s", counts[what], what)
@@ -196,6 +196,7 @@ func runHistory(t *testing.T, seed uint64, without string, counts map[string]int
 		}
 		before = now
 	}
+	counts["histories"]++
 	return nil
 }
 

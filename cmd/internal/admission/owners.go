@@ -97,7 +97,8 @@ func ownerChange(tx *records.Tx, d *network.Device, to owner) (_ network.DeviceC
 	change := network.DeviceChange{Set: fields, To: *d}
 	change.To.Owner, change.To.Account = to.name, to.account
 	// A device that was shut out with its former owner counts as one whose access has ended, so that the new owner can sign it in.
-	if slices.ContainsFunc(d.Reasons(), isSignIn) || d.Barred() && d.Owner != "" && to.name != "" {
+	changesHands := d.Owner != "" && to.name != "" && to.name != d.Owner
+	if slices.ContainsFunc(d.Reasons(), isSignIn) || (d.Barred() && changesHands) {
 		change.Set, change.To.Grants = change.Set|network.DeviceGrants, slices.DeleteFunc(d.Reasons(), isSignIn)
 		change.To.Grants[0].Tags = withoutTags(change.To.Grants[0].Tags, grantedTags(tx, d))
 	}

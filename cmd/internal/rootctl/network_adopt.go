@@ -128,6 +128,7 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 		}
 		done = append(done, a)
 	}
+	noteOtherNames(ctx, e, len(done), func(i int) *adoption { return &done[i] })
 	return e.print(done, nil, func() {
 		for a, row := range rows(e, done, "ID", "NAME", "DEVICES", "STATE") {
 			row(a.ID.String(), orDash(a.Name), count(a.Devices), a.State)
@@ -138,6 +139,31 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 			}
 		}
 	})
+}
+
+// noteOtherNames warns of the networks that do not keep their names, because another network has them.
+func noteOtherNames(ctx context.Context, e *env, count int, adoptionAt func(int) *adoption) {
+	have, err := e.rootd().Networks(ctx)
+	if err != nil {
+		e.note("warning: a network may have got another name, which rootctl network list shows: %v", err)
+		return
+	}
+	names, taken := map[vl2.NetworkID]string{}, map[string]bool{}
+	for i := range have {
+		names[have[i].ID], taken[strings.ToLower(have[i].Name)] = have[i].Name, true
+	}
+	for i := range count {
+		switch a := adoptionAt(i); {
+		case a.State == "adopted" && names[a.ID] != "" && names[a.ID] != a.Name:
+			a.Warnings = append(a.Warnings, fmt.Sprintf("it is called %s, because %s could mean another network", names[a.ID], a.Name))
+			a.Name = names[a.ID]
+		case a.State != "would be adopted" || a.Name == "":
+		case taken[strings.ToLower(a.Name)]:
+			a.Warnings = append(a.Warnings, "another network is called "+a.Name+", so this one would get the end of its ID appended")
+		default:
+			taken[strings.ToLower(a.Name)] = true
+		}
+	}
 }
 
 // adoptAll checks the networks, then takes them over together with the identity of their controller, which may be nil. It returns the

@@ -90,6 +90,7 @@ func adoptCentral(ctx context.Context, e *env, sources []string, o *networkAdopt
 			noLine = cmp.Or(noLine, err)
 		}
 	}
+	noteOtherNames(ctx, e, len(results), func(i int) *adoption { return &results[i].adoption })
 	if err := e.print(results, nil, func() { e.printCentralAdoptions(ctx, results) }); err != nil || noLine == nil {
 		return err
 	}

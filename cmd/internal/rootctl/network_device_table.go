@@ -41,7 +41,7 @@ func newDeviceImport(e *env) *cobra.Command {
 			return e.completeNetworks()(cmd, args, typed)
 		},
 	}
-	c.Flags().BoolVar(&readmit, "readmit", false, "also authorize blocked devices")
+	c.Flags().BoolVar(&readmit, "readmit", false, "also authorize blocked devices, and give back revoked rights")
 	return e.changing(c)
 }
 

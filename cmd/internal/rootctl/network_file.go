@@ -54,7 +54,7 @@ func newNetworkApply(e *env) *cobra.Command {
 	}
 	f := c.Flags()
 	f.BoolVar(&o.Prune, "prune", false, "remove the devices, services and records that the file lacks, and reset such settings")
-	f.BoolVar(&o.Readmit, "readmit", false, "authorize the devices that were blocked, or whose access has ended, if the file says so")
+	f.BoolVar(&o.Readmit, "readmit", false, "let the file give back access that was blocked or has ended, and rights that were revoked")
 	f.StringVar(&o.Plan, "expect", "", "refuse unless the differences are still those of the dry run that printed this `PLAN`")
 	return e.changing(c)
 }

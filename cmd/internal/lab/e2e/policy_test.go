@@ -51,7 +51,8 @@ func TestPolicyCommands(t *testing.T) {
 	says("network device set home laptop --tag role=staff")
 	says("network rules explain home laptop printer", `line 8: "staff reach printer on tcp/9100"`, "no sentence lets laptop reach printer")
 	says("network rules explain home laptop 192.168.7.9 icmp", "no sentence lets laptop reach 192.168.7.9 on icmp")
-	says("network device name home printer lp --dry-run", "laptop can no longer reach printer on tcp/9100")
+	says("network device name home printer lp --dry-run", "they now have lp in place of printer")
+	says("network device set home laptop --tag role=guest --dry-run", "laptop can no longer reach printer on tcp/9100")
 	says("changes", "policy changed")
 
 	says("snapshot save --no-secrets DIR/with-policy")
