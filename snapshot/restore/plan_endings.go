@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
@@ -35,6 +36,7 @@ func (p *Plan) keepEnded(e *Evidence) {
 			p.StaysEnded = append(p.StaysEnded, Ending{KindFeatureLevel, fmt.Sprint(state.Feature())})
 		}
 		p.ComesBack = append(p.ComesBack, snapshot.NetworkOpenings(later.State.Networks, networks)...)
+		p.ComesBack = append(p.ComesBack, netadmin.Gains(later.State.Networks, networks)...)
 		p.ComesBack = append(p.ComesBack, later.Openings...)
 		if e.Way != IntoRunningCluster || !state.Access.Empty() { // a running cluster keeps its rules if the backup has none
 			p.ComesBack = append(p.ComesBack, snapshot.AccessOpenings(&later.State.Access, &access)...)
