@@ -14,7 +14,7 @@ BENCH    ?= .
 COUNT    ?= 1
 FUZZTIME ?= 30s
 RELEASE  ?= e1fbaa18
-BASE     ?= 522eae9c
+BASE     ?= e1fbaa18
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 
 BUILD    := github.com/rootd/rootd/fsm/build
@@ -238,18 +238,18 @@ restores: ## Compare a restore with reading the same snapshot in C [PEERS=100000
 bench-log: ## Measure what three voters commit, on disk and in memory turn about [ROUNDS=5] [PEERS=1000000]
 	@ROOTD_LOG_ROUNDS=$(or $(ROUNDS),5) $(GO) test ./fsm/replica -run TestLogThroughput -count 1 -v -timeout 1h -log.peers $(or $(PEERS),1000000)
 
-ALL_BENCHMARKS := packets,writes,idle,flood,apply
+ALL_BENCHMARKS := packets,writes,large,idle,flood,apply
 
 .PHONY: bench-writes
-bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH [ROUNDS=15]
-	@bin/clusterbench -only writes -rounds $(or $(ROUNDS),15)
+bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH; also beside 100,000 devices [ROUNDS=15]
+	@bin/clusterbench -only writes,large -rounds $(or $(ROUNDS),15)
 
 .PHONY: bench-cluster
 bench-cluster: build ## Measure real members: packets, changes, idleness, floods, large files [ONLY=idle,flood,apply] [ROUNDS=3]
 	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
 
 .PHONY: bench-compare
-bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=522eae9c] [ONLY=packets,writes,idle] [ROUNDS=9]
+bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=e1fbaa18] [ONLY=packets,writes,idle] [ROUNDS=9]
 	@$(call build-release,$(BASE)); \
 	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
@@ -318,6 +318,10 @@ release-data: ## Let a release write a data directory and an archive, as test da
 check: ## Check every answer of real clusters under faults [SEEDS=1-50] [PARALLEL=4] [OUTAGE=20s] [FAULTS=kill,pause] [BIN=directory]
 	@$(TEST) ./cmd/internal/lab/e2e -timeout 0 -run TestAnswersAreTrue -v -parallel $(or $(PARALLEL),4) -check.seeds $(or $(SEEDS),1-50) \
 		$(if $(OUTAGE),-check.outage $(OUTAGE)) $(if $(FAULTS),-check.faults $(FAULTS)) $(if $(BIN),-check.bin $(abspath $(BIN)))
+
+.PHONY: histories
+histories: ## Make random changes by all ways in: every gain must be named, and the rules for changes must hold [HISTORIES=100000] [SEED=1]
+	@$(TEST) ./cmd/internal/admission -timeout 0 -run 'TestHistories$$' -v -histories $(or $(HISTORIES),100000) -histories.seed $(or $(SEED),1)
 
 .PHONY: check-checker
 check-checker: ## Show that make check finds two known faults, in a build that has them

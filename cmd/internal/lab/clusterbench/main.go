@@ -24,6 +24,7 @@ const startWithin = 2 * time.Minute
 var benchmarks = map[string]func(*session, context.Context) error{
 	"packets": (*session).packets,
 	"writes":  (*session).writes,
+	"large":   (*session).large,
 	"idle":    (*session).idle,
 	"flood":   (*session).flood,
 	"apply":   (*session).apply,
@@ -59,7 +60,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.SetOutput(stderr)
 	bin := flags.String("bin", "bin", "`directory` of make build")
 	base := flags.String("base", "", "`directory` of another build to compare with")
-	only := flags.String("only", "packets,writes,idle", "`benchmarks` to run, of packets, writes, idle, flood and apply")
+	only := flags.String("only", "packets,writes,idle", "`benchmarks` to run, of packets, writes, large, idle, flood and apply")
 	flags.IntVar(&s.rounds, "rounds", 9, "turns of each build; with fewer than 8, no difference counts as beyond the noise")
 	if err := flags.Parse(args); err != nil {
 		return err

@@ -16,6 +16,7 @@ const (
 	withoutKey     = "change"
 	withKey        = "change with a key"          // as rootctl sends it
 	ofOnlineDevice = "the same, device is online" // its member tells when it was seen, and pushes to it
+	inLargeNetwork = "change in a large network"
 )
 
 // rename writes to rootd by renaming the writer's device.

@@ -63,6 +63,11 @@ func (s *session) writes(ctx context.Context) error {
 		}
 		subjects = append(subjects, renames...)
 	}
+	return s.compareWrites(ctx, subjects, withoutKey, withKey, ofOnlineDevice)
+}
+
+// compareWrites measures some subjects under each load. etcd gives a figure for each of some kinds of changes.
+func (s *session) compareWrites(ctx context.Context, subjects []writeSubject, kinds ...string) error {
 	if binary, err := exec.LookPath("etcd"); err != nil {
 		fmt.Fprintln(s.progress, "etcd is not in PATH: that comparison is skipped")
 	} else {
@@ -71,7 +76,7 @@ func (s *session) writes(ctx context.Context) error {
 		if err := theirs.start(ctx, binary, filepath.Join(s.dir, "etcd")); err != nil {
 			return fmt.Errorf("start etcd: %w", err)
 		}
-		subjects = append(subjects, writeSubject{theirs, "etcd", []string{withoutKey, withKey, ofOnlineDevice}})
+		subjects = append(subjects, writeSubject{theirs, "etcd", kinds})
 	}
 	wait.For(ctx, retimedAfter)
 	for _, l := range []load{{1, true}, {1, false}, {manyWriters, true}, {manyWriters, false}} {
