@@ -227,7 +227,7 @@ func (f *fleet) frontEndSurvives(t *testing.T) {
 	}
 	for range 20 { // b may not know the network yet
 		id := a.ok("POST", "/controller/network", "{}")["id"].(string)
-		if n := b.ok("POST", "/controller/network/"+id, `{"name": "changed"}`); n["name"] != "changed" {
+		if n := b.ok("POST", "/controller/network/"+id, `{"name": "changed-`+id+`"}`); n["name"] != "changed-"+id {
 			t.Errorf("%v", n)
 		}
 	}
