@@ -230,9 +230,14 @@ func (p *pilot) decide(state *fsm.State, s *autopilot.State, now time.Time) auto
 			c.Promotions = append(c.Promotions, x.Server.ID)
 		}
 	}
-	// A lost server keeps its vote until another one replaces it: fewer voters would not be safer. A server that operators made a standby
-	// loses its vote as soon as there is a healthy voter.
-	excess := len(voters) + len(c.Promotions) - limit
+	// A lost server keeps its vote until another one replaces it, unless the quorum is smaller without it. A server that operators made a
+	// standby loses its vote as soon as there is a healthy voter.
+	total := len(voters) + len(c.Promotions)
+	excess := total - limit
+	anyIsLost := slices.ContainsFunc(voters, func(x *autopilot.ServerState) bool { return p.lost(x, now) })
+	if anyIsLost && total > fewestVoters && total%2 == 0 {
+		excess = max(excess, 1)
+	}
 	rank := func(x *autopilot.ServerState) int {
 		switch {
 		case isUnwanted(state, x):
@@ -272,6 +277,7 @@ func (p *pilot) bestVoters(state *fsm.State, goal *step, voters, standbys []*aut
 	for _, x := range voters {
 		if !p.lost(x, now) && !isUnwanted(state, x) {
 			c := wishFor(state, x).candidate(string(x.Server.ID))
+			c.mustVote = c.mustVote || x.State == autopilot.RaftLeader // it cannot take its own vote, so another one would go in its place
 			candidates, staying = append(candidates, c), append(staying, c.id)
 		}
 	}
@@ -282,7 +288,7 @@ func (p *pilot) bestVoters(state *fsm.State, goal *step, voters, standbys []*aut
 		}
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.id, b.id) })
-	return newTopology(candidates, roundTripsOf(state), state.Settings.Voters).fill(staying)
+	return newTopology(candidates, p.placer.steadyTrips(state), state.Settings.Voters).fill(staying)
 }
 
 // replaceable reports whether more than n voters can make room for servers that must vote.

@@ -120,10 +120,22 @@ func (s topology) choose(present placement) placement {
 			return s.safety(p.voters).sites == 0 || s.motiveFor(p, chosen) == noMotive || !s.canReach(p, present)
 		})
 		if len(options) > 0 {
-			chosen = s.bestOf(options)
+			chosen = s.bestKeeping(present.leader, options)
 		}
 	}
 	return chosen
+}
+
+// bestKeeping is bestOf, but gives up speed to keep a leader. A successor does not know the goal, and might hand over in turn, to a
+// member of its site that jitter shows as faster.
+func (s topology) bestKeeping(leader table.MemberID, options []placement) placement {
+	best := s.bestOf(options)
+	kept := s.bestOf(slices.DeleteFunc(slices.Clone(options), func(p placement) bool { return p.leader != leader }))
+	b, k := s.rate(best), s.rate(kept)
+	if kept.leader != 0 && k.priority == b.priority && k.safety == b.safety {
+		return kept
+	}
+	return best
 }
 
 // isMeasured reports whether the round trips between all candidates are known.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -152,6 +153,19 @@ func TestPlacerWaits(t *testing.T) {
 		p.observe(c.topology, c.present, placeAfter, now)
 		if goal := p.goal.Load(); (goal != nil) != c.changes {
 			t.Errorf("step %d: the goal is %v", i, goal)
+		}
+	}
+}
+
+func TestPlacerIgnoresJitter(t *testing.T) {
+	var p placer
+	for _, c := range []struct{ reported, want uint32 }{
+		{9900, 9900}, {10600, 9900}, {9000, 9900}, {11200, 11200}, {300, 300}, {500, 300}, {900, 900}, {0, 0}, {100, 100},
+	} {
+		health := &fsm.HealthReport{Probes: []fsm.Probe{{Member: 2, RTT: c.reported}}}
+		seen, _ := p.survey(&fsm.State{Members: []fsm.Member{{ID: 1, Health: health}, {ID: 2}}}, 1, nil)
+		if got := seen.trips.between(1, 2).Microseconds(); got != int64(c.want) {
+			t.Errorf("after a report of %d µs, the round trip is %d µs, want %d", c.reported, got, c.want)
 		}
 	}
 }

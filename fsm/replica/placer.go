@@ -21,12 +21,18 @@ const (
 	placeSoonAfter = 20 * time.Second
 	// settingUpFor is how long that lasts after a join, or after a restart for new timeouts.
 	settingUpFor = 3 * time.Minute
+
+	// A report that differs from the round trip in use by no more than leastJitter plus a tenth is jitter.
+	leastJitter = 200 * time.Microsecond
+	jitterShare = 10
 )
 
 // placer decides at the leader when the cluster changes to a better placement. Autopilot then changes the votes, and the leader hands over.
 type placer struct {
 	// goal is the step that the cluster is taking, or nil. Any goroutine may read it.
 	goal atomic.Pointer[step]
+	// trips are the round trips in use, or nil. The map is immutable, and any goroutine may read it.
+	trips atomic.Pointer[roundTrips]
 
 	// The following belong to the goroutine of [Membership.Run].
 	target step      // where the steps lead; zero: the cluster is not changing
@@ -38,6 +44,22 @@ type placer struct {
 type step struct {
 	placement
 	reason string
+}
+
+// steadyTrips returns the round trips of a state without jitter: each keeps its value until a report clearly differs. Wherever a limit
+// lies, some cluster is just at it, and one rare report would otherwise move its voters on a calm day.
+func (p *placer) steadyTrips(state *fsm.State) roundTrips {
+	trips, inUse := roundTripsOf(state), p.trips.Load()
+	if inUse == nil {
+		return trips
+	}
+	for pair, reported := range trips {
+		kept := (*inUse)[pair]
+		if kept != 0 && reported != 0 && (reported-kept).Abs() <= leastJitter+kept/jitterShare {
+			trips[pair] = kept
+		}
+	}
+	return trips
 }
 
 // observe takes what the leader can choose from, and sets the goal. A placement that is only faster must have been better for the time in
@@ -121,7 +143,7 @@ func (p *placer) wants(server string) bool {
 
 // place looks for a better placement, and returns the member to which this one should hand over now, or "".
 func (m *Membership) place() (successor string) {
-	t, present := survey(m.opts.View.State(), fsm.ServerMember(m.opts.Replica.opts.ID), m.pilot.status())
+	t, present := m.pilot.placer.survey(m.opts.View.State(), fsm.ServerMember(m.opts.Replica.opts.ID), m.pilot.status())
 	if len(present.voters) == 0 { // autopilot has not looked yet
 		return ""
 	}
@@ -134,8 +156,9 @@ func (m *Membership) place() (successor string) {
 
 // survey returns what a leader can choose from, and the present placement. While a voter is unhealthy, it leaves out the round trips,
 // so that only the operator's priorities count: autopilot replaces that voter, or it comes back. A drained member gets no new vote.
-func survey(state *fsm.State, leader table.MemberID, servers []serverStatus) (topology, placement) {
-	trips := roundTripsOf(state)
+func (p *placer) survey(state *fsm.State, leader table.MemberID, servers []serverStatus) (topology, placement) {
+	trips := p.steadyTrips(state)
+	p.trips.Store(new(trips))
 	var candidates []candidate
 	present := placement{leader: leader}
 	for _, s := range servers {

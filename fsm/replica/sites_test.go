@@ -59,7 +59,13 @@ type region struct {
 // TestRandomClustersKeepTheirSafety grows clusters of 3 to 12 members at sites that are 1 to 300 ms apart, and lets members fail and return.
 func TestRandomClustersKeepTheirSafety(t *testing.T) {
 	changes := 0
-	for seed := *siteSeed; seed < *siteSeed+uint64(*siteClusters) && !t.Failed(); seed++ {
+	seeds := []uint64{197, 441, 857, 3836, 5075, 7376, 9727} // these have shown rare faults
+	for i := range uint64(*siteClusters) {
+		seeds = append(seeds, *siteSeed+i)
+	}
+	slices.Sort(seeds)
+	seeds = slices.Compact(seeds)
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := newRegion(t, seed)
 			for range 2 + r.random.IntN(10) {
@@ -82,7 +88,7 @@ func TestRandomClustersKeepTheirSafety(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d clusters, %d changes", *siteClusters, changes)
+	t.Logf("%d clusters, %d changes", len(seeds), changes)
 }
 
 func newRegion(t *testing.T, seed uint64) *region {
@@ -190,7 +196,7 @@ func (r *region) reconcile() {
 		servers.Servers[s.Server.ID] = s
 		status = append(status, serverStatus{serverID(m.ID), s.HasVotingRights(), s.Health.Healthy})
 	}
-	t, present := survey(r.state, r.present.leader, status)
+	t, present := r.pilot.placer.survey(r.state, r.present.leader, status)
 	r.pilot.placer.observe(t, present, placeAfter, r.now)
 	if goal := r.pilot.placer.goal.Load(); goal != nil && successorFor(goal.placement, present) != "" {
 		r.present.leader, r.pilot = goal.leader, new(pilot)
