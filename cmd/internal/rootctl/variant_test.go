@@ -55,7 +55,7 @@ var variants = map[variant][]edit{
 	previous: {
 		{"fsm/build/build.go", "const FeatureLevel = 7\n", "const FeatureLevel = 2\n"},
 		{"fsm/codec.go", "&& int(k) < len(kinds) }", "&& k < KindNetwork }"},
-		{"fsm/persist.go", "sr.version > guardedVersion:", "sr.version > snapshotVersion:"},
+		{"fsm/persist_read.go", "sr.version > guardedVersion:", "sr.version > snapshotVersion:"},
 	},
 	faulty: {
 		{"packetpath/fault.go", "", faults},
