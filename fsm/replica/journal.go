@@ -52,7 +52,7 @@ type journal struct {
 	buf      []byte
 }
 
-// openJournal reads the journal of a database. It changes neither.
+// openJournal reads the journal of a database. It changes neither. Without allowed, the journal can only be read.
 func openJournal(db store, dir string, allowed func() bool) (_ *journal, err error) {
 	j := &journal{store: db, path: filepath.Join(dir, journalName), allowed: allowed, offset: journalSize}
 	if j.last, err = db.LastIndex(); err != nil {
@@ -97,6 +97,9 @@ func (j *journal) load() error {
 	}
 	j.tail.Store(tail)
 	j.last += uint64(len(tail))
+	if j.allowed == nil {
+		return nil
+	}
 	if j.file, err = safefs.OpenFile(j.path, os.O_WRONLY|safefs.NoFollow, 0); err != nil {
 		return err
 	}

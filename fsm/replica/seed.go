@@ -24,18 +24,18 @@ type Survey struct {
 }
 
 // Examine applies the whole log in o.Dir to o.FSM, committed or not, and returns what is there. o.FSM must be new. Examine needs only
-// Dir and FSM of the options. It does not change the log. While the replica runs, it returns [ErrInUse]; for a damaged log, a [*Damage].
+// Dir and FSM of the options. It writes nothing. While the replica runs, it returns [ErrInUse]; for a damaged log, a [*Damage].
 func Examine(o Options) (*Survey, error) {
 	o = o.withDefaults()
 	if _, err := safefs.Stat(filepath.Join(o.Dir, databaseName)); errors.Is(err, fs.ErrNotExist) {
 		mark, _ := readHighWater(o.Dir)
 		return nil, &Damage{Path: o.Dir, Err: fmt.Errorf("%w: there is no log", ErrDamaged), Committed: mark.Commit}
 	}
-	st, err := openStores(o)
+	st, closeStores, err := openStoresToRead(o)
 	if err != nil {
 		return nil, err
 	}
-	defer st.close()
+	defer closeStores()
 	rec, err := recoverState(st, o)
 	if err != nil {
 		return nil, err

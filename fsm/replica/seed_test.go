@@ -97,7 +97,7 @@ func TestExamine(t *testing.T) {
 		t.Errorf("%d peers, %+v", f.View().State().Peers, s)
 	}
 	for name, b := range tree(t, dir) {
-		if before[name] != b && filepath.Base(name) != "raft.db" { // raft.db changes each time it is opened
+		if before[name] != b {
 			t.Errorf("%s was changed", name)
 		}
 	}

@@ -124,6 +124,30 @@ func openStores(o Options) (*stores, error) {
 	return s, nil
 }
 
+// openStoresToRead is [openStores] for [recoverState] alone. It works on a disk that is read-only.
+func openStoresToRead(o Options) (_ *stores, closeAll func(), err error) {
+	found, err := verify(&o)
+	if err != nil {
+		return nil, nil, err
+	}
+	s := &stores{path: filepath.Join(o.Dir, databaseName), snapshots: &snapshots{dir: filepath.Join(o.Dir, snapshotsName)}}
+	db, closeAll, err := openReadOnly(s.path, checkDatabase)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.journal, err = openJournal(db, o.Dir, nil)
+	if err == nil {
+		s.disk, err = newDisk(s.journal, s.path, o.DiskLimit, o.Logger)
+	}
+	if err != nil {
+		closeAll()
+		return nil, nil, err
+	}
+	s.log = &commitLog{LogStore: s.disk, disk: s.disk}
+	s.log.raise(found.Commit)
+	return s, closeAll, nil
+}
+
 // wrap puts the retries, the cache and the commit index on top of the database, and opens the snapshots.
 func (s *stores) wrap(o *Options) (err error) {
 	file := store(s.highWater)

@@ -1,12 +1,16 @@
 package replica
 
 import (
+	"bufio"
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc64"
 	"io"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 
@@ -126,12 +130,43 @@ func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
 	return intact, err
 }
 
-// Open implements [raft.SnapshotStore]. The library checks the CRC of state.bin.
-func (s *snapshots) Open(id string) (meta *raft.SnapshotMeta, state io.ReadCloser, err error) {
-	err = s.base.Do(func() (err error) {
-		meta, state, err = s.files.Open(id)
-		return err
-	})
+// openSnapshot opens a state.bin that has the CRC in its meta.json. The library does the same, but only in a directory that it can write.
+func openSnapshot(path string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	var meta struct {
+		raft.SnapshotMeta
+		CRC []byte
+	}
+	text, err := safefs.ReadFile(filepath.Join(path, metaName))
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := json.Unmarshal(text, &meta); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", metaName, err)
+	}
+	file, err := safefs.Open(filepath.Join(path, stateName))
+	if err != nil {
+		return nil, nil, err
+	}
+	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
+	_, err = io.Copy(sum, io.NewSectionReader(file, 0, math.MaxInt64))
+	if err == nil && !bytes.Equal(sum.Sum(nil), meta.CRC) {
+		err = errors.New("CRC mismatch")
+	}
+	if err != nil {
+		_ = file.Close()
+		return nil, nil, err
+	}
+	return &meta.SnapshotMeta, bufferedFile{bufio.NewReader(file), file}, nil
+}
+
+type bufferedFile struct {
+	io.Reader
+	io.Closer
+}
+
+// Open implements [raft.SnapshotStore].
+func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, state, err := openSnapshot(filepath.Join(s.dir, id))
 	if err != nil {
 		err = snapshotError(filepath.Join(s.dir, id), err)
 	}
