@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -37,6 +38,20 @@ func TestWhoGetsAPresenceReport(t *testing.T) {
 		step.change()
 		if some, all := rounds.next(signs); !slices.Equal(some, step.some) || all != step.all {
 			t.Errorf("%s: %v and all = %v, want %v and %v", step.name, some, all, step.some, step.all)
+		}
+	}
+}
+
+func TestMemberThatNeverStartsCountsAsDown(t *testing.T) {
+	joined := time.Unix(1_700_000_000, 0)
+	state := &fsm.State{Members: []fsm.Member{{ID: 1, Status: fsm.StatusUp}, {ID: 2, Status: fsm.StatusJoining, Joined: joined.UnixMilli()}}}
+	for _, c := range []struct {
+		self          table.MemberID
+		after         time.Duration
+		joins, isDown bool
+	}{{1, time.Second, true, false}, {1, startExpectedFor, false, true}, {2, time.Second, false, false}} {
+		if joins, isDown := absentOthers(state, c.self, joined.Add(c.after)); joins != c.joins || isDown != c.isDown {
+			t.Errorf("%+v: got %v, %v", c, joins, isDown)
 		}
 	}
 }

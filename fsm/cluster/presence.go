@@ -282,13 +282,11 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	}
 	state := p.view.State()
 	up := Ring(state, p.id)
-	anyOther := func(status fsm.Status) bool {
-		return slices.ContainsFunc(state.Members, func(m fsm.Member) bool { return m.ID != p.id && m.Status == status })
-	}
+	anyJoins, anyIsDown := absentOthers(state, p.id, p.view.Clock().Now())
 	some, all := p.rounds.next(presenceSigns{
 		settled:   p.log.leaderID() != "" && time.Since(began) >= 2*startWait,
 		addresses: p.network.candidates(state), change: p.view.LastChange(), ring: up, now: time.Now(),
-		anyJoins: anyOther(fsm.StatusJoining), anyIsDown: anyOther(fsm.StatusDown),
+		anyJoins: anyJoins, anyIsDown: anyIsDown,
 	})
 	if !all && p.reportTo(ctx, some, &stats) {
 		return

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 )
 
@@ -11,6 +12,8 @@ const (
 	presenceTurnEvery = 10 * time.Second // between two reports of a calm member to one other, in turn
 	// progressWitnesses is how many members learn at once that the log of a calm member has grown.
 	progressWitnesses = 2
+	// startExpectedFor is how long after its join a member is expected to start at any moment.
+	startExpectedFor = 5 * time.Minute
 )
 
 // presenceRounds chooses the members that get the next report. It belongs to the goroutine that reports.
@@ -31,6 +34,20 @@ type presenceSigns struct {
 	now       time.Time
 
 	anyJoins, anyIsDown bool // of the other members
+}
+
+// absentOthers reports whether another member is about to start, and whether one is down. One that may never start counts as down.
+func absentOthers(state *fsm.State, self table.MemberID, now time.Time) (anyJoins, anyIsDown bool) {
+	for i := range state.Members {
+		switch m := &state.Members[i]; {
+		case m.ID == self:
+		case m.Status == fsm.StatusJoining && now.Sub(time.UnixMilli(m.Joined)) < startExpectedFor:
+			anyJoins = true
+		case m.Status == fsm.StatusJoining, m.Status == fsm.StatusDown:
+			anyIsDown = true
+		}
+	}
+	return anyJoins, anyIsDown
 }
 
 // next returns the members that get a report now, or all = true.
