@@ -104,6 +104,8 @@ type BackupCopy struct {
 	Limited        bool      `json:"limited,omitzero"`          // the limit in bytes has shortened the history
 	Sealed         bool      `json:"sealed,omitzero"`           // the newest archive is encrypted as a whole
 	LacksPlanetKey bool      `json:"lacks_planet_key,omitzero"` // the newest archive does not have the key that signs the planet
+	FormerKey      bool      `json:"former_key,omitzero"`       // there are earlier moments, which only a former recovery key restores
+	InMemory       bool      `json:"in_memory,omitzero"`        // a restart of the member's machine erases the copy
 
 	// Others is a pointer, so that programs can still compare copies with ==. See [BackupCopy.OtherHistories].
 	Others *[]BackupHistory `json:"other_histories,omitempty"`

@@ -80,6 +80,7 @@ type recall struct {
 	written   []byte // the head in the copy
 	writtenAt time.Time
 	base      readArchive
+	sealedTo  map[agent.File][]string // the recipients of the archives
 	pieces    map[string]*readPiece
 	others    map[string]*history // as last seen, with their heads
 }
@@ -253,7 +254,7 @@ func (c *checker) conclude(ctx context.Context, s *inspection, d depth) error {
 		return err
 	}
 	c.judgeArchive()
-	evidence := c.evidence(s)
+	evidence := c.evidence(ctx, s)
 	c.update(func(f *findings) { f.evidence = evidence })
 	limit := c.policy().historyBytes()
 	// The second condition ends the archives for a store that refuses to delete.
@@ -329,18 +330,44 @@ func (c *checker) checkEndIsListed(ctx context.Context) error {
 	return err
 }
 
-func (c *checker) evidence(s *inspection) admin.BackupCopy {
+func (c *checker) evidence(ctx context.Context, s *inspection) admin.BackupCopy {
 	now := c.now()
 	c.journal.take()
 	end, upTo := s.chain.end(), now.UnixMilli()
 	if _, missing := c.journal.around(end.index); missing != nil {
 		upTo = missing.Time - 1
 	}
+	from := firstMoment(c.withPresentKeys(ctx, s), s.own.pieces, s.base)
+	withAnyKey := firstMoment(s.own.archives, s.own.pieces, s.base)
 	return admin.BackupCopy{
-		Archive: s.base.Taken, Checked: now.UTC(), RestorableFrom: firstMoment(s.own.archives, s.own.pieces, s.base),
+		Archive: s.base.Taken, Checked: now.UTC(), RestorableFrom: from, FormerKey: withAnyKey.Before(from),
 		RestorableTo: time.UnixMilli(max(upTo, end.time)).UTC(), ChangesBytes: sizeOf(s.own.pieces),
 		Sealed: c.kind == admin.CopyCluster || isSealedName(s.base.Name), LacksPlanetKey: c.base.lacksPlanetKey,
 	}
+}
+
+// withPresentKeys returns the newest archives, as far back as each key of the base opens them. It reads the metadata of each only once.
+func (c *checker) withPresentKeys(ctx context.Context, s *inspection) []agent.Backup {
+	known := c.sealedTo
+	c.sealedTo = map[agent.File][]string{s.base.File: c.base.recipients}
+	for i, a := range s.own.archives {
+		if a.Index >= s.base.Index {
+			continue
+		}
+		recipients, isKnown := known[a.File]
+		if !isKnown {
+			meta, err := agent.ReadMeta(ctx, c.Archives, a.Name)
+			if err != nil { // that says nothing about its keys
+				continue
+			}
+			recipients = meta.Secrets.Recipients
+		}
+		c.sealedTo[a.File] = recipients
+		if slices.ContainsFunc(c.base.recipients, func(key string) bool { return !slices.Contains(recipients, key) }) {
+			return s.own.archives[:i]
+		}
+	}
+	return s.own.archives
 }
 
 // firstMoment returns the date of the oldest archive from which the names of the pieces show no gap. base begins the chain.

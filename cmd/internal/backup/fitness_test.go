@@ -123,6 +123,29 @@ func TestRestartForgetsNoDueArchive(t *testing.T) {
 	}
 }
 
+func TestNewKeyRestoresOnlyLaterMoments(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.every = time.Minute
+		r.newKey()
+		r.newCA()
+		r.startAndWait()
+		r.work(5, r.every)
+		if status := r.copier().checkNow(r.Context()); status.FormerKey || !status.RestorableFrom.Before(status.Archive) {
+			r.Errorf("with one key, the status is %+v", status)
+		}
+		r.stop()
+		changed := time.Now().Truncate(time.Second)
+		r.newKey()
+		r.startAndWait()
+		r.work(5, r.every)
+		status := r.copier().checkNow(r.Context())
+		from, notes := status.RestorableFrom, limits([]admin.BackupCopy{status})
+		if from.Before(changed) || !from.Before(status.Archive) || len(notes) != 1 {
+			r.Errorf("with a new key since %v, the status is %+v", changed, status)
+		}
+	})
+}
+
 func TestMemberWithoutTheKeyOfTheCA(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.every = time.Minute

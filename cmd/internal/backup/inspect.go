@@ -27,6 +27,7 @@ type readArchive struct {
 	agent.File
 	link
 	makeup         makeup
+	recipients     []string
 	created        time.Time
 	lacksPlanetKey bool
 }
@@ -162,7 +163,7 @@ func (c *checker) readArchive(ctx context.Context, own *history, b agent.Backup,
 	c.base = readArchive{
 		File: b.File, link: link{position: position{state.Index, state.Mark()}, time: state.Time},
 		makeup: makeupOf(state, meta.Secrets, HistoryInName(b.Name) != "", isSealedName(b.Name)), created: meta.Created,
-		lacksPlanetKey: meta.Secrets.Any() && meta.Planet != nil && !meta.HoldsPlanetKey(),
+		lacksPlanetKey: meta.Secrets.Any() && meta.Planet != nil && !meta.HoldsPlanetKey(), recipients: meta.Secrets.Recipients,
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/agent"
 )
@@ -30,6 +31,24 @@ func Reached(ctx context.Context, d *datadir.Dir) (index uint64) {
 		}
 	}
 	return index
+}
+
+// StoreOf opens the store to which the cluster of a member writes, with the credentials in the member's own backups. where is "" if the
+// cluster has none.
+func StoreOf(ctx context.Context, d *datadir.Dir) (where string, store agent.Store, err error) {
+	q := RequestAsRoot(d.Identity, d.Meta.Cluster)
+	q.Place = InStore(agent.NewDir(filepath.Join(d.Path, datadir.DirBackups)))
+	m, err := Load(ctx, q)
+	if err != nil {
+		return "", nil, err
+	}
+	stores := storesOf(m.State())
+	if len(stores) == 0 {
+		return "", nil, nil
+	}
+	last := &stores[len(stores)-1] // that of rootctl backup set, if there is also one in rootd.toml
+	store, err = openStore(last, records.NewKey(d.Identity), "")
+	return last.Where, store, err
 }
 
 // WithRestoreHint adds the way back to the error for a data directory that has backups, and a file that is damaged or missing.

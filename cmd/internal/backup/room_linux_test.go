@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/snapshot/agent"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 func TestOtherClusterLeavesRoomForTheLog(t *testing.T) {
@@ -46,5 +47,14 @@ func TestStoreOnTheMemberDoesNotSurvive(t *testing.T) {
 		if got := isOnMember(c.store, c.dataDir); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
+	}
+}
+
+func TestStoreInMemoryIsNamed(t *testing.T) {
+	if !isInMemory("/dev/shm") || isInMemory("/proc") || isInMemory("s3://backups") {
+		t.Error("want only /dev/shm to be in memory")
+	}
+	if notes := limits([]admin.BackupCopy{{}, {Where: "/dev/shm/a", InMemory: true}}); len(notes) != 1 {
+		t.Errorf("got the notes %q", notes)
 	}
 }

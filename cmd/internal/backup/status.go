@@ -74,6 +74,7 @@ func (s *Service) checkCopies(ctx context.Context) []admin.BackupCopy {
 
 func (s *Service) complete(c admin.BackupCopy) admin.BackupCopy {
 	c.Member, c.Survives = s.o.Cluster.Name(), c.Survives && !isOnMember(c.Where, s.o.Dir.Path)
+	c.InMemory = c.Kind == admin.CopyStore && isInMemory(c.Where)
 	return c
 }
 
@@ -200,6 +201,21 @@ func (s *Service) reminders(copies []admin.BackupCopy) []problem.Problem {
 			all = append(all, problem.BackupHistoryLimited.Newf(c.Where,
 				"the limit in bytes has shortened the history in %s, which now begins at %s; to raise it: rootctl backup set --history-size",
 				c.Where, c.RestorableFrom.UTC().Format(time.RFC3339)))
+		}
+	}
+	return all
+}
+
+// limits returns what the copies cannot restore, although they work.
+func limits(copies []admin.BackupCopy) (all []string) {
+	for _, c := range copies {
+		if c.FormerKey && !c.RestorableFrom.IsZero() {
+			all = append(all, fmt.Sprintf("the present recovery key restores %s only from %s on: keep the former key for earlier moments",
+				c.Where, ExactTime(c.RestorableFrom.UnixMilli())))
+		}
+		if c.InMemory {
+			all = append(all, fmt.Sprintf("%s is in the memory of %s, so a restart of that machine erases it: "+
+				"choose a store on another machine with rootctl backup set --store", c.Where, c.Member))
 		}
 	}
 	return all
@@ -373,7 +389,8 @@ func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKn
 		Recipients: append([]string{}, p.Recipients...), Copies: append([]admin.BackupCopy{}, copies...),
 		Warnings:     append([]string{}, slices.Concat(problem.Texts(s.warnings(state, copies, leaderKnown)), verdict(state, copies))...),
 		HistoryBytes: p.historyBytes(), Current: lineOf(state).describe(), Mark: hex.EncodeToString(mark[:]),
-		Restorable: bestOf(copies), Notes: problem.Texts(s.reminders(copies)), ConfirmedKeys: confirmedKeys(records.In(state)),
+		Restorable: bestOf(copies), ConfirmedKeys: confirmedKeys(records.In(state)),
+		Notes: append(problem.Texts(s.reminders(copies)), limits(copies)...),
 	}
 	out.Current.Index = state.Index
 	if why := s.Overdue(s.o.Cluster.View().Clock().Now()); why != "" && s.o.File != nil {

@@ -87,7 +87,7 @@ func (e *env) printBackups(s *admin.BackupStatus) {
 		e.printf("\n")
 		columns := []string{"COPY", "WRITTEN BY", "SURVIVES", "FULL BACKUP", "CHANGES", "RESTORABLE UP TO", "CHECKED AT"}
 		for c, row := range rows(e, s.Copies, columns...) {
-			row(c.Where, c.Member, yesNo(c.Survives), ago(e.now(), c.Archive), changesText(c), orDash(exactStamp(c.RestorableTo)),
+			row(c.Where, c.Member, survivesText(c), ago(e.now(), c.Archive), changesText(c), orDash(exactStamp(c.RestorableTo)),
 				orDash(stamp(c.Checked)))
 		}
 	}
@@ -125,6 +125,13 @@ func (e *env) printBackupNotes(s *admin.BackupStatus) {
 	for _, w := range s.Warnings {
 		e.printf("! %s\n", w)
 	}
+}
+
+func survivesText(c *admin.BackupCopy) string {
+	if c.Survives && c.InMemory {
+		return "no restart"
+	}
+	return yesNo(c.Survives)
 }
 
 func changesText(c *admin.BackupCopy) string {
@@ -180,6 +187,7 @@ func newBackupSet(e *env) *cobra.Command {
 				if e.printSchedule(s); o.newKey != "" {
 					e.printf("\nMove %s to a safe place away from the members: nothing else opens the backups.\n", o.newKey)
 					e.printf("Then check that copy: rootctl backup confirm-key\n")
+					e.printf("If you have a former key, keep it: moments before now need it.\n")
 				}
 			})
 		},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/backup/drill"
 	"github.com/rootd/rootd/cmd/internal/host/systemd"
 	"github.com/rootd/rootd/fsm/datadir"
@@ -47,15 +48,18 @@ func newSnapshotDrill(e *env) *cobra.Command {
 		Short: "Test a backup: restore it into a temporary cluster",
 		Long: "drill restores a backup into a cluster of real members in a temporary directory, compares their state with it, and deletes them. " +
 			"It prints the age of the backup (RPO: what you would lose) and the time that the restore took (RTO).\n\n" + sourceHelp +
-			" Without BACKUP, drill takes the copy on this member. On a member it needs no key, and fails if a store or the second cluster lacks " +
-			"a change of the running cluster.\n\n" +
+			" Without BACKUP, drill takes the cluster's store, or if there is none, the copy on this member. " +
+			"On a member it needs no key, and fails if a store or the second cluster lacks a change of the running cluster.\n\n" +
 			"The members run in an empty network namespace, so they reach neither the real cluster nor its devices. This needs Linux, and root or unprivileged user namespaces. " +
 			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.\n\n" +
 			"With --schedule, a timer of systemd repeats the drill once it has passed. rootctl status then warns if the last one has failed.",
 		Example: "  rootctl backup drill alice.rootd --recovery-key backup.key\n  rootctl backup drill alice.rootd --passphrase-file passphrase --members 1 -o json\n" +
 			"  rootctl backup drill 203.0.113.4:9995 --schedule weekly",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			where := e.backupOrOwn(args)
+			var where string // "": the cluster's store
+			if len(args) > 0 {
+				where = args[0]
+			}
 			switch {
 			case o.members < 1 || o.members > 9:
 				return usageError("--members %d: want 1 to 9", o.members)
@@ -111,15 +115,21 @@ func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.W
 	if o.rootd, err = findRootd(o.rootd); err != nil {
 		return err
 	}
-	borrowed := e.chooseDrillSecrets(&o)
+	before, err := e.askLiving(ctx)
+	if err != nil {
+		return err
+	}
+	borrowed := e.chooseDrillSecrets(&o, before)
 	given, err := restore.ReadSecrets(o.identity, "", "")
 	if err != nil {
 		return err
 	}
 	o.root, o.hasFiles, o.source.scratch = given.Identity, o.identity != "" && o.ca != "", o.dir
-	before, err := e.askLiving(ctx)
-	if err != nil {
-		return err
+	if where == "" {
+		where, err = e.chooseDrillBackup(ctx, &o.source.store)
+		if err != nil {
+			return err
+		}
 	}
 	archive, err := e.archiveForNewCluster(ctx, where, &o.source, &o.keyOptions)
 	if err != nil {
@@ -160,12 +170,31 @@ func (e *env) drill(ctx context.Context, where string, o drillOptions, said io.W
 	return err
 }
 
+// chooseDrillBackup returns the cluster's store, because the copy on this member is gone when a restore is needed. Without a store, it
+// returns that copy.
+func (e *env) chooseDrillBackup(ctx context.Context, o *storeOptions) (string, error) {
+	d := e.member()
+	if d == nil || !datadir.HasBackups(e.dataDir) {
+		return e.backupOrOwn(nil), nil
+	}
+	where, store, err := backup.StoreOf(ctx, d)
+	switch {
+	case err != nil:
+		return "", &userError{what: "drill: find the cluster's store", err: err, hint: "name it: rootctl backup drill BACKUP"}
+	case where == "":
+		e.note("note: the cluster has no store, so this tests the copy on this member; to test a second cluster, name its HOST:PORT")
+		return e.backupOrOwn(nil), nil
+	}
+	o.opened = store
+	return where, nil
+}
+
 // chooseDrillSecrets uses what this member has, if the operator has named nothing: its recovery key, or else its identity and its CA.
-func (e *env) chooseDrillSecrets(o *drillOptions) (borrowed bool) {
+func (e *env) chooseDrillSecrets(o *drillOptions, cluster *living) (borrowed bool) {
 	own := func(name string) string { return filepath.Join(e.dataDir, name) }
 	switch {
 	case o.given():
-	case fileSize(own(datadir.FileRecoveryKey)) > 0:
+	case fileSize(own(datadir.FileRecoveryKey)) > 0 && !cluster.hasReplaced(own(datadir.FileRecoveryKey)):
 		o.fallback = own(datadir.FileRecoveryKey)
 	case o.identity == "" && o.ca == "" && fileSize(own(datadir.FileCAKey)) > 0 && e.member() != nil:
 		o.identity, o.ca = own(datadir.FileSecret), own(datadir.FileCAKey)
@@ -247,7 +276,12 @@ func (e *env) scheduleDrill(ctx context.Context, where string, o *drillOptions) 
 		return err
 	}
 	s3 := o.source.store.options(e)
-	command := append([]string{program, "snapshot", "drill", where, fmt.Sprint("--members=", o.members), fmt.Sprint("--record=", o.record)}, flagsWithValues(
+	command := []string{program, "snapshot", "drill"}
+	if where != "" {
+		command = append(command, where)
+	}
+	command = append(command, fmt.Sprint("--members=", o.members), fmt.Sprint("--record=", o.record))
+	command = append(command, flagsWithValues(
 		"--data-dir", e.dataDir, "--passphrase-file", o.passphraseFile, "--rootd", o.rootd, "--dir", o.dir, "--cluster", o.source.cluster,
 		"--s3-endpoint", s3.Endpoint, "--s3-region", s3.Region, "--s3-credentials", o.source.store.credentials)...)
 	if err := timer.Set(ctx, o.schedule, append(command, o.secretFlags()...)); err != nil {

@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"time"
+
+	"filippo.io/age"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/fsm"
@@ -31,6 +34,18 @@ func (e *env) askLiving(ctx context.Context) (*living, error) {
 		return nil, nil //nolint:nilnil,nilerr // an earlier version; the result says that nothing was compared
 	}
 	return &living{s.Cluster.ID, b}, nil
+}
+
+// hasReplaced reports whether the cluster is known to seal its backups to other keys than those in a file.
+func (l *living) hasReplaced(keyFile string) bool {
+	key, err := readArchiveKey(keyFile)
+	if l == nil || err != nil {
+		return false
+	}
+	return !slices.ContainsFunc(key.Identities(), func(id age.Identity) bool {
+		own, isKnown := id.(*age.X25519Identity)
+		return !isKnown || slices.Contains(l.status.Recipients, own.Recipient().String())
+	})
 }
 
 // compareWithLiving returns how a backup compares with the running cluster. It is an error if the latest moment of a copy lacks a change.

@@ -222,6 +222,8 @@ type storeOptions struct {
 	endpoint    string
 	region      string
 	credentials string
+
+	opened agent.Store // the cluster's own store, which needs none of these; nil: the operator has named one
 }
 
 const credentialsUsage = "file with the access key, the secret key and any session token, one on each line "
@@ -244,6 +246,9 @@ func (o *storeOptions) options(e *env) agent.S3Options {
 
 // open returns the store of a name: a directory or s3://BUCKET/PREFIX.
 func (o *storeOptions) open(e *env, where string) (agent.Store, error) {
+	if o.opened != nil {
+		return o.opened, nil
+	}
 	s := o.options(e)
 	if err := s.ReadCredentials(o.credentials); err != nil {
 		return nil, err

@@ -150,6 +150,11 @@ func (e *env) singleArchive(ctx context.Context, where string, o *sourceOptions,
 	switch {
 	case kind != archiveFile && !(kind == bucketStore && strings.HasSuffix(where, ".rootd")):
 		return nil, nil //nolint:nilnil // see above
+	case (o.at != "" || o.history != "") && kind == archiveFile && fileSize(where) <= 0:
+		return nil, &userError{
+			what: "there is no store or backup at " + where,
+			hint: "check the path, and mount the store if it is on another disk; if it is lost, use another copy",
+		}
 	case o.at != "" || o.history != "":
 		what := "--at and --history need a store or the second cluster, and " + where + " is neither"
 		return nil, &userError{what: what, hint: "a full backup has only one moment", usage: true}

@@ -180,6 +180,11 @@ func (s *copyStory) commonFaults() {
 		}
 	}
 	s.drill("the backup has every change of the running cluster", s.source...)
+	if strings.HasPrefix(s.source[0], "s3://") {
+		s.drill(s.source[0] + " of ") // it finds the store and its credentials by itself
+	} else {
+		s.drill("the cluster has no store")
+	}
 	s.alice.says(s.backupStatus().Current.Name, append([]string{"backup", "list"}, s.source...)...)
 
 	// Files are lost, and come back late.

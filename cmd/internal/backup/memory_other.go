@@ -1,0 +1,5 @@
+//go:build !linux
+
+package backup
+
+func isInMemory(string) bool { return false }
