@@ -28,6 +28,7 @@ contents:
   - {src: LICENSE, dst: /usr/share/doc/rootd/copyright, file_info: {mode: 0644}}
   - {src: CHANGELOG.md, dst: /usr/share/doc/rootd/CHANGELOG.md, file_info: {mode: 0644}}
 scripts:
+  preinstall: preinstall.sh
   postinstall: postinstall.sh
   preremove: preremove.sh
   postremove: postremove.sh

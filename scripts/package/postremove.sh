@@ -4,6 +4,7 @@
 set -e
 case "$1" in remove | purge | 0) ;; *) exit 0 ;; esac
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
+rm -rf /var/cache/rootd # only copies of programs
 
 if [ "$1" = purge ]; then
   rm -f /etc/rootd/rootd.toml

@@ -22,7 +22,8 @@ import (
 // installed rootctl hands its command line over to it.
 //
 // The user of the service can change the data directory. So root runs nothing from there: it keeps a copy of the program, which it has
-// verified with keys of its own.
+// verified with keys of its own. For the same reason that user cannot choose an older program for root: after a rollback of a package,
+// root runs only the rootctl that the package has replaced.
 
 const (
 	// installedVariable tells the rootctl of an upgrade which file the operator has started.
@@ -30,17 +31,22 @@ const (
 
 	serviceKeysDir     = "/etc/rootd"       // its upgrade.pub has the keys whose programs root runs as rootctl
 	serviceProgramsDir = "/var/cache/rootd" // has the copies of those programs
+	fileFormerRootctl  = "former-rootctl"   // in serviceProgramsDir; scripts/package/preinstall.sh writes it
 )
 
-// Follow replaces this process by the rootctl of the member on this machine, if that runs a later version. Otherwise it returns.
+// Follow replaces this process by the rootctl of the member on this machine, if that runs another version. Otherwise it returns.
 func Follow() {
 	e := &env{stdout: io.Discard, stderr: os.Stderr, getenv: os.Getenv}
 	defer e.escapeOutput()()
 	dataDir := e.localDataDir(os.Args[1:])
-	if dataDir == "" {
+	if dataDir == "" || asksOwnVersion(os.Args[1:]) {
 		return
 	}
-	f := follower{self: program.Self(), keysDir: serviceKeysDir, copies: program.Store{Dir: serviceProgramsDir}}
+	self, _ := os.Executable() // without it, no rootd is found beside it
+	f := follower{
+		self: program.Self(), rootd: filepath.Join(filepath.Dir(self), "rootd"),
+		keysDir: serviceKeysDir, copies: program.Store{Dir: serviceProgramsDir},
+	}
 	file, err := f.find(context.Background(), dataDir)
 	if file != "" {
 		environment := append(os.Environ(), installedVariable+"="+installedRootctl())
@@ -51,6 +57,9 @@ func Follow() {
 		e.note("hint: install the rootctl of that version, or let root trust its key: sudo rootctl upgrade trust KEY")
 	}
 }
+
+// asksOwnVersion reports whether a command line asks for the version of this very file, as [program.IdentifyRootctl] does.
+func asksOwnVersion(args []string) bool { return len(args) == 1 && args[0] == "--version" }
 
 // IsCalled reports whether this process was started under the name rootctl.
 func IsCalled() bool { return len(os.Args) > 0 && filepath.Base(os.Args[0]) == "rootctl" }
@@ -83,6 +92,7 @@ func (e *env) localDataDir(args []string) string {
 // follower finds the program that runs a command in place of this one.
 type follower struct {
 	self    program.Program
+	rootd   string        // the file beside this program
 	keysDir string        // see serviceKeysDir
 	copies  program.Store // see serviceProgramsDir
 }
@@ -91,11 +101,19 @@ type follower struct {
 func (f follower) find(ctx context.Context, dataDir string) (string, error) {
 	store := program.StoreOf(dataDir)
 	p := store.Proven()
-	if p == nil || p.Feature < program.RootctlLevel || p.Compare(f.self) <= 0 {
+	if p == nil || p.Compare(f.self) == 0 {
 		return "", nil
 	}
-	if isOwnFile(dataDir) && isOwnFile(store.Dir) && isOwnFile(store.Path(*p)) {
+	// A newer rootctl that the operator has fetched, perhaps to read a newer backup, must run as itself.
+	isOlder := p.Compare(f.self) < 0
+	if isOlder && !store.HasLeft(f.rootd) {
+		return "", nil
+	}
+	if p.Feature >= program.RootctlLevel && isOwnFile(dataDir) && isOwnFile(store.Dir) && isOwnFile(store.Path(*p)) {
 		return store.Path(*p), nil
+	}
+	if isOlder {
+		return f.formerRootctl(ctx, *p), nil
 	}
 	copied, err := f.copyOf(ctx, store, *p)
 	switch {
@@ -105,6 +123,19 @@ func (f follower) find(ctx context.Context, dataDir string) (string, error) {
 		return "", err
 	}
 	return "", nil
+}
+
+// formerRootctl returns the rootctl that the last package has replaced, if it has the version of a program. Otherwise it returns "".
+func (f follower) formerRootctl(ctx context.Context, p program.Program) string {
+	file := filepath.Join(f.copies.Dir, fileFormerRootctl)
+	if !isOwnFile(f.copies.Dir) || !isOwnFile(file) {
+		return ""
+	}
+	former, err := program.IdentifyRootctl(ctx, file)
+	if err != nil || former.Version != p.Version || former.Feature != p.Feature {
+		return ""
+	}
+	return file
 }
 
 func (f follower) copyOf(ctx context.Context, from program.Store, p program.Program) (program.Program, error) {

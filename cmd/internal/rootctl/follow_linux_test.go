@@ -3,6 +3,7 @@ package rootctl
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"os/exec"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/upgrade/program"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 func TestLocalDataDir(t *testing.T) {
@@ -88,4 +90,142 @@ func TestRootctlFollowsTheUpgrade(t *testing.T) {
 	}
 	check(program.Keys{}.Save(keysDir))
 	want("the key is removed", older, "", true)
+}
+
+// buildVersion returns a directory with both programs of this source, which print another version.
+func buildVersion(t *testing.T, version string) string {
+	t.Helper()
+	return procs.Build(t, "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+version, "../../rootctl", "../../rootd")
+}
+
+// server is a member with both programs in one directory. It has an /etc and a /var/cache of its own.
+type server struct {
+	*ownUpgrades
+	bin, etc, cache string
+}
+
+func newServer(t *testing.T, programs string) *server {
+	t.Helper()
+	s := &server{bin: t.TempDir(), etc: t.TempDir(), cache: t.TempDir()}
+	s.ownUpgrades = &ownUpgrades{realCluster: emptyRealCluster(t.Context(), t, s.bin)}
+	s.installBoth(programs)
+	m := s.add("m1", 0)
+	s.must(0, "", "init", "--name", "m1", "--endpoint", m.UDP.String())
+	s.Start(m)
+	return s
+}
+
+func (s *server) installBoth(from string) {
+	s.installOne(from, "rootd")
+	s.installOne(from, "rootctl")
+}
+
+func (s *server) installOne(from, name string) {
+	s.Helper()
+	if out, err := exec.Command("install", filepath.Join(from, name), s.bin).CombinedOutput(); err != nil {
+		s.Fatalf("%v: %s", err, out)
+	}
+}
+
+// shell runs a script as root of the server, and returns its output.
+func (s *server) shell(script string) string {
+	s.Helper()
+	cmd := exec.CommandContext(s.Ctx, "unshare", "--map-root-user", "--mount", "sh", "-ec",
+		`mount --bind "$0" /etc; mount --bind "$1" /var/cache; `+script, s.etc, s.cache)
+	cmd.Env = append(os.Environ(), "ROOTD_DATA_DIR="+s.Members[0].DataDir, "PATH="+s.bin+":"+os.Getenv("PATH"))
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		s.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// actsAs checks the version of rootctl for the owner of the data directory, and for root if another user can change that directory.
+func (s *server) actsAs(forOwner, forRoot string) {
+	s.Helper()
+	s.until("the trial is over", func() error {
+		text, err := os.ReadFile(filepath.Join(program.StoreOf(s.Members[0].DataDir).Dir, program.FileState))
+		if bytes.Contains(text, []byte(`"`+admin.TurnTrial+`"`)) {
+			return errors.New(string(text))
+		}
+		return err
+	})
+	const commands = `rootctl version; rootctl backup save - --no-secrets >/dev/null 2>&1`
+	if out := s.shell(commands); !strings.HasPrefix(out, "rootctl "+forOwner) {
+		s.Errorf("want version %s for the owner: %s", forOwner, out)
+	}
+	out := s.shell(`chmod g+w "$ROOTD_DATA_DIR/programs"; ` + commands + `; chmod g-w "$ROOTD_DATA_DIR/programs"`)
+	if !strings.HasPrefix(out, "rootctl "+forRoot) {
+		s.Errorf("want version %s for root: %s", forRoot, out)
+	}
+}
+
+func TestRootctlActsAsTheVersionThatRuns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts processes")
+	}
+	if exec.Command("unshare", "--map-root-user", "--mount", "true").Run() != nil {
+		t.Skip("needs user namespaces")
+	}
+	t.Parallel()
+	older, newer := buildVersion(t, "1.9.0"), buildVersion(t, "2.0.0")
+	s := newServer(t, older)
+	m := s.Members[0]
+	rollBack := func() {
+		s.must(0, "rollback is complete", "upgrade", "--rollback", "--yes")
+		s.settled("1.9.0")
+	}
+
+	s.next = filepath.Join(newer, "rootd")
+	s.must(0, "upgrade is complete", s.upgrade()...)
+	s.actsAs("2.0.0", "1.9.0") // root does not trust the key yet
+	s.shell(`mkdir -m 755 /etc/rootd; cp "$ROOTD_DATA_DIR/upgrade.pub" /etc/rootd`)
+	s.actsAs("2.0.0", "2.0.0")
+	s.must(0, "rootctl 1.9.0", "--version")
+	rollBack()
+	s.actsAs("1.9.0", "1.9.0")
+
+	preinstall, err := os.ReadFile("../../../scripts/package/preinstall.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.shell(strings.ReplaceAll(string(preinstall), "/usr/bin", s.bin))
+	s.installBoth(newer)
+	s.shell(`rootd -data-dir "$ROOTD_DATA_DIR" -reload`)
+	s.settled("2.0.0")
+	s.actsAs("2.0.0", "2.0.0")
+	s.reboot(m)
+	s.settled("2.0.0")
+	rollBack()
+	s.actsAs("1.9.0", "1.9.0")
+	s.reboot(m)
+	s.settled("1.9.0")
+	s.actsAs("1.9.0", "1.9.0")
+
+	if out := s.shell("cp " + s.rootctl + " /var/cache/fetched; /var/cache/fetched version"); !strings.HasPrefix(out, "rootctl 2.0.0") {
+		t.Errorf("a rootctl that is not the installed one must run as itself: %s", out)
+	}
+}
+
+// TestStatusReportsTheRootctlOfARelease: such a rootctl cannot follow an upgrade, so the member names it until it is replaced.
+func TestStatusReportsTheRootctlOfARelease(t *testing.T) {
+	release, current := releasePrograms(t), procs.Build(t, "../../rootctl", "../../rootd")
+	s := newServer(t, release)
+	s.next = filepath.Join(current, "rootd")
+	s.must(0, "upgrade is complete", s.upgrade()...)
+	statusSays := func(text string, want bool) {
+		t.Helper()
+		s.until("status: "+text, func() error {
+			if out, _ := s.ctl("status").CombinedOutput(); bytes.Contains(out, []byte(text)) != want {
+				return errors.New(string(out))
+			}
+			return nil
+		})
+	}
+	statusSays("cannot save backups, restore or recover once the upgrade is finalized", true)
+	s.must(0, "", "upgrade", "finalize", "--yes")
+	statusSays("cannot save backups, restore or recover any more", true)
+	s.installOne(current, "rootctl")
+	statusSays("cannot save backups", false)
+	s.must(0, "", "backup", "save", filepath.Join(t.TempDir(), "saved.rootd"), "--no-secrets")
 }

@@ -4,6 +4,7 @@ package rootctl
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -20,8 +22,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"golang.org/x/sys/unix"
 
+	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/snapshot/restore"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+var (
+	firstKilled = flag.Int("writes.first", 1, "the first write at which TestUpgradeKilledAtEachWrite kills")
+	killedEvery = flag.Int("writes.every", 10, "it kills at only one of so many writes")
 )
 
 // diskWrites are the system calls with which a change of the disk becomes visible or durable.
@@ -29,46 +38,54 @@ var diskWrites = []uint64{
 	unix.SYS_RENAMEAT, unix.SYS_RENAMEAT2, unix.SYS_LINKAT, unix.SYS_UNLINKAT, unix.SYS_MKDIRAT, unix.SYS_FSYNC, unix.SYS_FDATASYNC,
 }
 
-// killAtWrite runs a command, and kills it just before its nth write to the disk. It reports whether the command has got that far.
-func killAtWrite(cmd *exec.Cmd, n int) (killed bool, err error) {
+// killAtWrite runs a command until all its processes have ended. It calls isLast before each of their writes to the disk, and kills them
+// all if that returns true. started gets their process group.
+func killAtWrite(cmd *exec.Cmd, started func(group int), isLast func() bool) (killed bool, err error) {
 	runtime.LockOSThread() // only the thread that has started the process may trace it
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = &syscall.SysProcAttr{Ptrace: true, Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return false, err
 	}
-	pid := cmd.Process.Pid
+	group := cmd.Process.Pid
 	defer cmd.Process.Release()
+	started(group)
 	for first := true; ; first = false {
 		var status unix.WaitStatus
-		thread, err := unix.Wait4(-pid, &status, unix.WALL, nil)
+		thread, err := unix.Wait4(-group, &status, unix.WALL, nil)
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue
+		case errors.Is(err, unix.ECHILD):
+			return killed, nil
 		case err != nil:
 			return killed, err
-		case !status.Stopped() && thread == pid:
-			return killed, nil
 		case !status.Stopped():
 			continue
 		case first:
-			if err := unix.PtraceSetOptions(pid, unix.PTRACE_O_TRACECLONE|unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_EXITKILL); err != nil {
+			const children = unix.PTRACE_O_TRACECLONE | unix.PTRACE_O_TRACEFORK | unix.PTRACE_O_TRACEVFORK | unix.PTRACE_O_TRACEEXEC
+			if err := unix.PtraceSetOptions(group, children|unix.PTRACE_O_TRACESYSGOOD|unix.PTRACE_O_EXITKILL); err != nil {
 				return false, err
 			}
 		}
 		signal := status.StopSignal()
 		const inSystemCall = unix.SIGTRAP | 0x80
-		if signal == inSystemCall && entersWrite(thread) {
-			n--
-			if n == 0 {
-				killed = true
-				_ = unix.Kill(pid, unix.SIGKILL)
-			}
+		if signal == inSystemCall && !killed && entersWrite(thread) && isLast() {
+			killed = true
+			_ = unix.Kill(-group, unix.SIGKILL)
 		}
 		if signal == inSystemCall || signal == unix.SIGTRAP || signal == unix.SIGSTOP {
 			signal = 0
 		}
 		_ = unix.PtraceSyscall(thread, int(signal)) // it may have ended
+	}
+}
+
+// nthCall returns a function that is true at its nth call.
+func nthCall(n int) func() bool {
+	return func() bool {
+		n--
+		return n == 0
 	}
 }
 
@@ -92,7 +109,7 @@ func killAtEachWrite(t *testing.T, rootctl, isDone string, prepare func(dataDir 
 		dataDir := filepath.Join(t.TempDir(), "data")
 		args := append(prepare(dataDir), "--data-dir", dataDir)
 		if n > 0 {
-			killed, err := killAtWrite(exec.Command(rootctl, args...), n)
+			killed, err := killAtWrite(exec.Command(rootctl, args...), func(int) {}, nthCall(n))
 			switch {
 			case errors.Is(err, unix.EPERM):
 				t.Skip("needs ptrace")
@@ -193,4 +210,103 @@ func TestJobsKilledAtEachWrite(t *testing.T) {
 			return []string{"recover", "--yes"}
 		})
 	})
+}
+
+// TestUpgradeKilledAtEachWrite kills all processes of a member at each write of an upgrade; rootctl itself writes nothing. After the next
+// start, the same command must complete the upgrade, and leave the way back.
+func TestUpgradeKilledAtEachWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("upgrades a member many times")
+	}
+	bin, next := procs.Build(t, "../../rootctl", "../../rootd"), filepath.Join(buildVersion(t, "2.0.0"), "rootd")
+	upgrade := func(n int) (facts []string, isKilled bool) {
+		t.Run(fmt.Sprint("write ", n), func(t *testing.T) {
+			c := &ownUpgrades{realCluster: emptyRealCluster(t.Context(), t, bin), next: next}
+			m := c.add("m1", 0)
+			c.must(0, "", "init", "--name", "m1", "--endpoint", m.UDP.String())
+			isKilled = n > 0 && c.upgradeUntilWrite(n)
+			c.Start(m)
+			c.must(0, "", c.upgrade()...)
+			c.settled("2.0.0")
+			facts = c.describeUpgraded()
+		})
+		return facts, isKilled
+	}
+	want, _ := upgrade(0)
+	for n := *firstKilled; !t.Failed(); n += *killedEvery {
+		got, isKilled := upgrade(n)
+		if diff := cmp.Diff(want, got); diff != "" && got != nil {
+			t.Errorf("after a kill at write %d (-want +got):\n%s", n, diff)
+		}
+		if !isKilled {
+			t.Logf("the upgrade has fewer than %d writes; killed at one of each %d", n, *killedEvery)
+			return
+		}
+	}
+}
+
+// upgradeUntilWrite starts the only member and upgrades it. It reports whether the member was killed at its nth write since the upgrade
+// began. Either way the member has ended.
+func (c *ownUpgrades) upgradeUntilWrite(n int) (killed bool) {
+	m := c.Members[0]
+	var hasBegun atomic.Bool
+	var err error
+	groups, ended, isNth := make(chan int, 1), make(chan struct{}), nthCall(n)
+	go func() {
+		defer close(ended)
+		defer close(groups)
+		killed, err = killAtWrite(exec.Command(m.Binary, m.Flags()...), func(group int) { groups <- group },
+			func() bool { return hasBegun.Load() && isNth() })
+	}()
+	group := <-groups
+	if group == 0 {
+		c.Skip("needs ptrace: ", err)
+	}
+	stop := func() {
+		select {
+		case <-ended:
+		default:
+			_ = unix.Kill(-group, unix.SIGKILL)
+			<-ended
+		}
+	}
+	defer stop()
+	c.settled("devel")
+	hasBegun.Store(true)
+	tool := procs.StartTest(c, procs.Command{Path: c.rootctl, Args: c.upgrade("--data-dir", m.DataDir)})
+	defer tool.Kill()
+	c.until("the member is killed, or has kept the program", func() error {
+		select {
+		case <-ended:
+			return nil
+		default:
+		}
+		if state, _ := os.ReadFile(filepath.Join(m.DataDir, "programs", "state.json")); strings.Contains(string(state), admin.TurnKept) {
+			return nil
+		}
+		return errors.New(tool.Output())
+	})
+	stop()
+	if err != nil {
+		c.Fatal(err)
+	}
+	return killed
+}
+
+// describeUpgraded returns the programs and the networks of the only member, once it has judged its turn.
+func (c *ownUpgrades) describeUpgraded() (facts []string) {
+	client := c.Admin(0)
+	c.until("the turn is over", func() error {
+		s, err := client.UpgradeStatus(c.Ctx)
+		if err != nil {
+			return err
+		}
+		m := s.Members[0]
+		if m.Turn == nil || m.Turn.Outcome == admin.TurnTrial {
+			return fmt.Errorf("%+v", m)
+		}
+		facts = []string{m.Version, "before: " + m.Former, m.Turn.Outcome, fmt.Sprint(len(m.Keys), " keys")}
+		return nil
+	})
+	return append(facts, c.must(0, "", "network", "list"))
 }

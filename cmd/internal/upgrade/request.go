@@ -111,6 +111,8 @@ func (a *Agent) begin(ctx context.Context, q *admin.UpgradeRequest, p *plan) (*a
 		return out, nil
 	case operation.Running && running != nil && q.Kind == rollout.Rollback && operation.Kind != rollout.Restart:
 		return a.turnAround(ctx, q, operation, out)
+	case operation.Running && running != nil && q.Kind == rollout.Upgrade && isSameUpgrade(operation, running, p):
+		return a.joinRunning(ctx, q, operation, running, out), nil
 	case operation.Running:
 		return nil, admin.Refuse(q.Kind, fmt.Sprintf("%s by %s is under way", operation.Kind, operation.By),
 			"rootctl upgrade --resume watches or continues it, --abandon ends it")
@@ -145,6 +147,27 @@ func (a *Agent) propose(ctx context.Context, id, kind, by string, p *plan) error
 	}
 	_, err = a.Cluster.Change(ctx, kind, first)
 	return err
+}
+
+// isSameUpgrade reports whether a plan has the files of a running upgrade that has not turned back.
+func isSameUpgrade(operation *admin.Operation, running, p *plan) bool {
+	sameFile := func(a, b admin.ProgramFile) bool { return a.Digest == b.Digest }
+	goesOn := operation.Kind == rollout.Upgrade && !rollout.RollsBack(operation)
+	return goesOn && running.Offered == p.Offered && slices.EqualFunc(running.Files, p.Files, sameFile)
+}
+
+// joinRunning answers a command that is run again with the upgrade that it has begun.
+func (a *Agent) joinRunning(
+	ctx context.Context, q *admin.UpgradeRequest, operation *admin.Operation, running *plan, out *admin.UpgradePlan,
+) *admin.UpgradePlan {
+	out.ID, out.Begun = operation.ID, !q.DryRun
+	for _, r := range a.reports(ctx) {
+		if slices.Contains(running.Members, r.Name) {
+			out.Turns = append(out.Turns, admin.UpgradeTurn{Member: r.Name, From: r.Version, To: running.Version})
+		}
+	}
+	out.Notes = append(out.Notes, fmt.Sprintf("%s has begun this upgrade already; it goes on with the options that it had", operation.By))
+	return out
 }
 
 // turnAround makes a running upgrade go back.

@@ -170,6 +170,9 @@ func (a *Agent) goBack(ctx context.Context, s state, outcome, reason string) (re
 		return false
 	}
 	next := s.returned(outcome, reason)
+	if s.Current == nil { // this is the installed program, which the next start must not choose again
+		next.Installed, _ = program.DigestOf(a.Self)
+	}
 	if err == nil {
 		err = a.save(next) // first: from now on, a crash leads there, too
 	}

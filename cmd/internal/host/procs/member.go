@@ -62,6 +62,16 @@ func (m *Member) Start() error {
 	if m.Running() {
 		return ErrRunning
 	}
+	p, err := Start(Command{Path: m.Binary, Args: m.Flags(), Env: append(withoutSettings(), m.Env...), Tee: m.Tee})
+	if err != nil {
+		return err
+	}
+	m.proc = p
+	return nil
+}
+
+// Flags returns the arguments with which the member starts.
+func (m *Member) Flags() []string {
 	args := []string{
 		"-data-dir", m.DataDir,
 		"-listen", m.UDP.String(),
@@ -76,12 +86,7 @@ func (m *Member) Start() error {
 	if m.Proxy.IsValid() {
 		args = append(args, "-cluster-address", m.Proxy.String())
 	}
-	p, err := Start(Command{Path: m.Binary, Args: append(args, m.Args...), Env: append(withoutSettings(), m.Env...), Tee: m.Tee})
-	if err != nil {
-		return err
-	}
-	m.proc = p
-	return nil
+	return append(args, m.Args...)
 }
 
 // withoutSettings empties the inherited variables of rootd. The member of a drill must not get the store or the token of the real one.

@@ -52,6 +52,18 @@ func (s Store) Proven() *Program {
 	return p
 }
 
+// HasLeft reports whether an executable is the installed one, and the member has chosen a program of the store instead.
+func (s Store) HasLeft(file string) bool {
+	var state struct {
+		Installed string `json:"installed"`
+	}
+	if s.readJSON(FileState, &state) != nil {
+		return false
+	}
+	digest, err := DigestOf(file)
+	return err == nil && digest == state.Installed
+}
+
 // Origin is the signed file that a program came from.
 type Origin struct {
 	Digest    string `json:"digest"`
