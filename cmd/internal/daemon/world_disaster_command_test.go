@@ -73,15 +73,20 @@ func (c *container) mustRootctl(result any, args ...string) {
 
 // runRootctl runs the real rootctl. If that has begun a new epoch, it compares the plan that was printed with the model.
 func (c *container) runRootctl(ctx context.Context, process *incarnation, stdin string, args commandLine) commandResult {
-	var stdout, stderr strings.Builder
+	return c.converse(ctx, process, &dialogue{input: strings.NewReader(stdin)}, args)
+}
+
+// converse is runRootctl with an operator who may answer prompts.
+func (c *container) converse(ctx context.Context, process *incarnation, with *dialogue, args commandLine) commandResult {
+	var stderr strings.Builder
 	variables := map[string]string{"ROOTD_DATA_DIR": c.dir}
 	machine := rootctl.Machine{
-		Stdin: strings.NewReader(stdin), Stdout: &stdout, Stderr: &stderr, Now: process.platform().Now, Network: c.networkOf(process),
-		Getenv: func(name string) string { return variables[name] },
+		Stdin: with, Stdout: &with.screen, Stderr: &stderr, Now: process.platform().Now, Network: c.networkOf(process),
+		Getenv: func(name string) string { return variables[name] }, Interactive: with.input == nil,
 	}
 	before := c.storedEpoch()
 	code := rootctl.Run(ctx, machine, slices.Concat(args, []string{"--output=json"}))
-	o := commandResult{stdout.String(), stderr.String(), code}
+	o := commandResult{with.screen.String(), stderr.String(), code}
 	mayRestore := args[0] == "restore" || args[0] == "recover" || args.value("--from") != ""
 	if !mayRestore || c.storedEpoch() == before || ctx.Err() != nil {
 		return o
@@ -95,6 +100,7 @@ func (c *container) runRootctl(ctx context.Context, process *incarnation, stdin 
 		return o
 	}
 	c.d.checkRestore(c, args, printed.Plan, printed.Others)
+	c.d.checkAgreed(with, printed.Plan, printed.Others)
 	return o
 }
 

@@ -62,7 +62,7 @@ func adviceList() []advice {
 			d.moveAway(c)
 			return d.stopAndRun(c, d.lastCommand...)
 		}},
-		{`--at .* need a store`, func(d *disasters, c *container, _ []string) (*container, string) { // the store is away
+		{`there is no store or backup at`, func(d *disasters, c *container, _ []string) (*container, string) {
 			return d.decideForContainer(c, []string{"", "restore " + d.files[len(d.files)-1]})
 		}},
 		{`rootctl member readmit (m\d)`, (*disasters).readmit},
@@ -209,11 +209,13 @@ func (d *disasters) stopAndRun(c *container, args ...string) (*container, string
 	c.switchOff()
 	d.logEvent("%s: rootctl %s", c.name, strings.Join(args, " "))
 	d.lastCommand = args
-	flags := []string{"--yes"}
+	var flags []string
 	if !c.hasVolume() && !slices.Contains(args, "--name") { // a command from a hint may be complete
-		flags = slices.Concat(flags, c.machineFlags(), []string{"--recovery-key", d.keyFile})
+		flags = append(c.machineFlags(), "--recovery-key", d.keyFile)
 	}
-	if complaint := c.rootctl(slices.Concat(args, flags)...).complaint(); complaint != "" {
+	d.tryReleases(c, slices.Concat(args, flags))
+	o, _ := d.runAndAgree(c, slices.Concat(args, flags), func() { d.changeWhileAsked(c) })
+	if complaint := o.complaint(); complaint != "" {
 		return c, complaint
 	}
 	c.switchOn()

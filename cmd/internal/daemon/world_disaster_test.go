@@ -423,12 +423,17 @@ func (d *disasters) loseVolumes(*container) {
 }
 
 func (d *disasters) restoreMoment(at *container) {
-	o := at.rootctl("restore", "--at", backup.ExactTime(d.someMoment().UnixMilli()), "--allow-outage", "--yes", "--timeout", "2m")
+	args := []string{"restore", "--at", backup.ExactTime(d.someMoment().UnixMilli()), "--allow-outage", "--timeout", "2m"}
+	before := len(d.model.changes)
+	o, with := d.runAndAgree(at, args, func() { d.work(at) })
 	if o.code != 0 {
 		d.logEvent("refused: %s", o.complaint()) // a voter is down, or this member has nothing that old
 		return
 	}
 	d.count("restores into a running cluster")
+	for _, c := range d.model.changes[before:] {
+		with.wantShown(c.device.String())
+	}
 	var done admin.Restoration
 	d.must(json.Unmarshal([]byte(o.stdout), &done))
 	if done.Networks != nil && len(done.Networks.Openings) > 0 {

@@ -50,6 +50,7 @@ func (c exitCode) Error() string { return fmt.Sprintf("exit code %d", int(c)) }
 type env struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	isInteractive  bool // see [Machine]
 	getenv         func(string) string
 	now            func() time.Time
 	listeners      func() webport.Listeners // of this machine; nil: none

@@ -17,6 +17,7 @@ import (
 type Machine struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
+	Interactive    bool // a person reads Stderr and answers on Stdin, even if they are no terminal
 	Getenv         func(string) string
 	Now            func() time.Time
 	WebListeners   func() webport.Listeners // nil: no other program has a web port
@@ -34,6 +35,7 @@ type Network struct {
 // Run executes one command line on a machine, and returns the exit code.
 func Run(ctx context.Context, m Machine, args []string) int {
 	e := &env{stdin: m.Stdin, stdout: m.Stdout, stderr: m.Stderr, getenv: m.Getenv, now: m.Now, listeners: m.WebListeners, net: m.Network}
+	e.isInteractive = m.Interactive
 	code := run(ctx, e, args)
 	if e.calls != nil {
 		e.calls.Close()

@@ -15,7 +15,9 @@ import (
 )
 
 // terminal reports whether standard input and standard error are terminals.
-func (e *env) terminal() bool { return isTerminal(e.stdin) && isTerminal(e.stderr) }
+func (e *env) terminal() bool {
+	return e.isInteractive || (isTerminal(e.stdin) && isTerminal(e.stderr))
+}
 
 func isTerminal(v any) bool {
 	if w, isWriter := v.(io.Writer); isWriter {
