@@ -167,16 +167,18 @@ weather: ## Run two clusters of six through loss, queues and dead links in virtu
 		-world.weather $(or $(WEATHER),1h) -world.seeds $(or $(SEEDS),3) -world.seed $(or $(SEED),1)
 
 .PHONY: disasters
-disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1]
-	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1)
+disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1] [RELEASE=e1fbaa18]
+	@$(call build-release,$(RELEASE)); \
+	$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1) \
+		-world.releases "$$dir/bin"
 
 .PHONY: sites
 sites: ## Place the voters of random clusters with joins, failures and jitter: no change may lower what is survived [CLUSTERS=10000] [SEED=1]
 	@$(TEST) ./fsm/replica -timeout 0 -run TestRandomClusters -sites.clusters $(or $(CLUSTERS),10000) -sites.seed $(or $(SEED),1)
 
 .PHONY: kill-writes
-kill-writes: ## Kill join, restore and recover at each write to the disk, and run them again
-	@$(TEST) ./cmd/internal/rootctl -timeout 1h -v -run TestJobsKilledAtEachWrite
+kill-writes: ## Kill join, upgrade, restore and recover at each write to the disk, and run them again
+	@$(TEST) ./cmd/internal/rootctl -timeout 2h -v -run 'KilledAtEachWrite$$' -writes.every 1
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]

@@ -163,10 +163,19 @@ func (l *listedDevices) DeviceNames(ctx context.Context, id vl2.NetworkID) (name
 	return names, err
 }
 
-func (l *listedDevices) DevicesLater(_ context.Context, q *DeviceChanges) func() []Device {
+// mostReadSingly is the number of devices up to which a command reads each by its address, because a list lacks their grants.
+const mostReadSingly = 20
+
+func (l *listedDevices) DevicesLater(ctx context.Context, q *DeviceChanges) func() []Device {
 	devices := make([]Device, len(q.Devices))
 	for i := range q.Devices {
 		a := q.Devices[i].Address
+		if q.Devices[i].Forget && !q.Brief && len(q.Devices) <= mostReadSingly {
+			_ = l.client.Devices(ctx, q.Network, a.String(), func(d *Device) error { // after an error, the list has all but the grants
+				l.devices[d.Address] = *d
+				return nil
+			})
+		}
 		devices[i] = l.devices[a]
 		devices[i].Address = a
 	}

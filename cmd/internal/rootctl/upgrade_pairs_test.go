@@ -12,12 +12,15 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -45,10 +48,20 @@ type pairDifference struct{ pair, command, difference, reason string } // the fi
 
 var acceptedDifferences = []pairDifference{
 	{
-		"old rootctl, finalized", "^(backup (save|fetch)|recover)", "exit code 1.*(too old|too new|newer version)",
+		"old rootctl, finalized", "^(backup (save|fetch|list)|recover)", "exit code 1.*(too old|too new|newer version)",
 		"the release cannot read the data, and says so",
 	},
 	{"old rootctl, finalized", `saved\.rootd`, "exit code 1.*no such file", "the release has refused to save that file"},
+	{
+		"new rootd|finalized", "^explain", `^lacks \.families\[\]\.best \.families\[\]\.target$`,
+		"without a position or a measurement, level 5 named a best member that was only a placeholder; both fields were always optional",
+	},
+	{
+		"new rootd|finalized", "^person shut-out", "^exit code 0, not 1",
+		"from level 6 on, a person can be blocked before the first sign-in without --in-advance; it gives nobody access",
+	},
+	{"new rootd|finalized", " lenient ", "^exit code 0, not 1", "level 6 refused a sheet and a policy that level 5 accepted"},
+	{"", "^(version|status)$", `^lacks \.commit$`, "only a program that was built in a clone knows its commit"},
 }
 
 // TestPairs runs each command of a release with both rootctls against both rootds, before and after the finalization. It compares
@@ -57,28 +70,45 @@ func TestPairs(t *testing.T) {
 	release, current := releasePrograms(t), procs.Build(t, "../../rootctl", "../../rootd")
 	oldCtl, oldRootd := filepath.Join(release, "rootctl"), filepath.Join(release, "rootd")
 	newCtl, newRootd := filepath.Join(current, "rootctl"), filepath.Join(current, "rootd")
-	commands, skipped := readPairCommands(t)
+	released, err := program.IdentifyRootctl(t.Context(), oldCtl)
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands, skipped := readPairCommands(t, released.Feature)
 	for _, command := range commandsOf(t, oldCtl) {
 		isCovered := func(line string) bool { return strings.HasPrefix(line+" ", command+" ") }
 		if !slices.ContainsFunc(slices.Concat(commands, skipped), isCovered) {
 			t.Errorf("testdata/pairs.txt lacks the command %q of the release", command)
 		}
 	}
-	want := runPair(t, oldCtl, pair{"the release", oldCtl, oldRootd, ""}, commands)
-	for _, p := range []pair{
+	pairs := []pair{
+		{"the release", oldCtl, oldRootd, ""},
 		{"new rootctl, old rootd", newCtl, oldRootd, ""},
 		{"old rootctl, new rootd", oldCtl, newRootd, ""},
 		{"new rootctl, new rootd", newCtl, newRootd, ""},
 		{"old rootctl, finalized", oldCtl, newRootd, newCtl},
 		{"new rootctl, finalized", newCtl, newRootd, newCtl},
-	} {
-		got := runPair(t, oldCtl, p, commands)
+	}
+	runs := make([]pairRun, len(pairs))
+	var running sync.WaitGroup
+	for i, p := range pairs {
+		running.Go(func() { t.Run(p.name, func(t *testing.T) { runs[i] = runPair(t, oldCtl, p, commands) }) })
+	}
+	running.Wait()
+	if slices.ContainsFunc(runs, func(r pairRun) bool { return len(r.results) < len(commands) }) {
+		return
+	}
+	want := runs[0]
+	for at, p := range pairs[1:] {
+		got := runs[at+1]
 		for i, command := range commands {
 			if difference := got.results[i].differenceFrom(want.results[i]); difference != "" {
 				judgeDifference(t, p.name, command, difference)
 			}
 		}
-		if diff := cmp.Diff(want.effects, got.effects); diff != "" {
+		// Level 6 has refused the changes of this network: see acceptedDifferences.
+		isExempt := func(effect string) bool { return released.Feature == 6 && strings.Contains(effect, " lenient") }
+		if diff := cmp.Diff(want.effects, got.effects, cmpopts.IgnoreSliceElements(isExempt)); diff != "" {
 			t.Errorf("%s: the effects differ (-release +pair):\n%s", p.name, diff)
 		}
 	}
@@ -115,17 +145,20 @@ func (r commandResult) differenceFrom(want commandResult) string {
 	return ""
 }
 
-func readPairCommands(t *testing.T) (commands, skipped []string) {
+func readPairCommands(t *testing.T, level int) (commands, skipped []string) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/pairs.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(line, "skip "); ok {
+		line, needsLevel6 := strings.CutPrefix(line, "since6 ")
+		rest, isSkipped := strings.CutPrefix(line, "skip ")
+		switch {
+		case isSkipped:
 			command, _, _ := strings.Cut(rest, ":")
 			skipped = append(skipped, command)
-		} else if line[0] != '#' {
+		case line[0] != '#' && (!needsLevel6 || level >= 6):
 			commands = append(commands, strings.TrimSpace(line))
 		}
 	}
@@ -200,8 +233,10 @@ func writePairFiles(t *testing.T, dir, dataDir string) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"sheet.csv":      "Node ID;Name;Owner;Description;Watch\n8a00000001;laptop;Ann;old;Swiss\n8a00000004;nas;;;\n",
-		"policy.txt":     "laptop reaches nas on tcp/22\nlaptop reaches telescope\n",
+		"sheet.csv":      "Node ID;Name\n8a00000001;laptop\n8a00000004;nas\n",
+		"policy.txt":     "laptop reaches nas on tcp/22\n",
+		"lenient.csv":    "Node ID;Name;Owner;Description;Watch\n8a00000001;laptop;Ann;old;Swiss\n8a00000004;nas;;;\n",
+		"lenient.txt":    "laptop reaches nas on tcp/22\nlaptop reaches telescope\n",
 		"network.toml":   "name = \"office\"\n",
 		"identities.txt": string(identity),
 	} {
