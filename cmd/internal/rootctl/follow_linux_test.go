@@ -182,6 +182,7 @@ func TestRootctlActsAsTheVersionThatRuns(t *testing.T) {
 	s.shell(`mkdir -m 755 /etc/rootd; cp "$ROOTD_DATA_DIR/upgrade.pub" /etc/rootd`)
 	s.actsAs("2.0.0", "2.0.0")
 	s.must(0, "rootctl 1.9.0", "--version")
+	s.must(0, "passed", "backup", "drill", "--members", "1")
 	rollBack()
 	s.actsAs("1.9.0", "1.9.0")
 

@@ -60,6 +60,11 @@ func Run(ctx context.Context, o Options) (_ Times, err error) {
 	}
 	defer os.RemoveAll(d.dir)
 	defer d.stop()
+	// After an upgrade the program is a rootd, which acts as rootctl only under that name.
+	d.Rootctl = filepath.Join(d.dir, "rootctl")
+	if err := os.Symlink(o.Rootctl, d.Rootctl); err != nil {
+		return Times{}, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, Limit)
 	defer cancel()
 	return d.run(ctx)
