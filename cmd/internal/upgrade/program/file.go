@@ -111,7 +111,11 @@ func describe(ctx context.Context, file, digest string) (Program, error) {
 
 // IdentifyRootctl returns the version and the feature level of a rootctl.
 func IdentifyRootctl(ctx context.Context, file string) (Program, error) {
-	return askVersion(ctx, file, "--version")
+	p, err := askVersion(ctx, file, "--version")
+	if err != nil { // below feature level 6, there is only the command; later, that may answer for the program of an upgrade
+		return askVersion(ctx, file, "version")
+	}
+	return p, nil
 }
 
 func askVersion(ctx context.Context, file, flag string) (Program, error) {
