@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -81,26 +80,15 @@ func TestPairs(t *testing.T) {
 			t.Errorf("testdata/pairs.txt lacks the command %q of the release", command)
 		}
 	}
-	pairs := []pair{
-		{"the release", oldCtl, oldRootd, ""},
+	want := runPair(t, oldCtl, pair{"the release", oldCtl, oldRootd, ""}, commands)
+	for _, p := range []pair{
 		{"new rootctl, old rootd", newCtl, oldRootd, ""},
 		{"old rootctl, new rootd", oldCtl, newRootd, ""},
 		{"new rootctl, new rootd", newCtl, newRootd, ""},
 		{"old rootctl, finalized", oldCtl, newRootd, newCtl},
 		{"new rootctl, finalized", newCtl, newRootd, newCtl},
-	}
-	runs := make([]pairRun, len(pairs))
-	var running sync.WaitGroup
-	for i, p := range pairs {
-		running.Go(func() { t.Run(p.name, func(t *testing.T) { runs[i] = runPair(t, oldCtl, p, commands) }) })
-	}
-	running.Wait()
-	if slices.ContainsFunc(runs, func(r pairRun) bool { return len(r.results) < len(commands) }) {
-		return
-	}
-	want := runs[0]
-	for at, p := range pairs[1:] {
-		got := runs[at+1]
+	} {
+		got := runPair(t, oldCtl, p, commands)
 		for i, command := range commands {
 			if difference := got.results[i].differenceFrom(want.results[i]); difference != "" {
 				judgeDifference(t, p.name, command, difference)
