@@ -99,7 +99,10 @@ var claims = map[string][]claim{
 		{remedy, "rotate the CA", "e2e.TestCopyOfTheCAKey"},
 	},
 	"upgrade.key": {
-		{gives, "with the rights of an operator, run any program as rootd on all members that trust it", "rootctl.TestBadProgramsGoBack"},
+		{
+			gives, "with the rights of an operator, run any program as rootd and as root on all members that trust it",
+			"rootctl.TestBadProgramsGoBack rootctl.TestRootctlActsAsTheVersionThatRuns",
+		},
 		{remedy, "rootctl upgrade trust --remove on each member", "rootctl.TestRemovedKeyIsNotFollowed"},
 	},
 	"authtoken.secret": {
@@ -206,7 +209,10 @@ var claims = map[string][]claim{
 			cannot, "become root: rootd refuses to run a stored program as root if the data directory belongs to another user",
 			"upgrade.TestRootRunsNoProgramOfAnotherUser",
 		},
-		{cannot, "make root run a program as rootctl that no key in /etc/rootd has signed", "rootctl.TestRootctlFollowsTheUpgrade"},
+		{
+			cannot, "make root run a program as rootctl that no key in /etc/rootd has signed, or an older one than the last package has replaced",
+			"rootctl.TestRootctlFollowsTheUpgrade rootctl.TestRootctlActsAsTheVersionThatRuns",
+		},
 		{
 			cannot, "make root read or change another file, by a link in the data directory",
 			"rootctl.TestRootFollowsNoLink rootctl.TestNoCommandFollowsALink safefs.TestLinksThatComeAndGo",

@@ -179,6 +179,7 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 		"cmd/internal/rootctl/snapshot_source.go OpenFile":      "in its own temporary directory",
 		"cmd/internal/rootctl/config.go CreateTemp":             "in the directory for temporary files",
 		"cmd/internal/backup/drill/drill.go RemoveAll":          "its own temporary directory",
+		"cmd/internal/backup/drill/drill.go Symlink":            "in its own temporary directory",
 		"cmd/internal/upgrade/rollout/process_unix.go ReadFile": "in /proc",
 	}
 	load().calls(func(file, of, name string, at token.Position, args []ast.Expr) {
