@@ -94,8 +94,10 @@ func TestPairs(t *testing.T) {
 				judgeDifference(t, p.name, command, difference)
 			}
 		}
-		// Level 6 has refused the changes of this network: see acceptedDifferences.
-		isExempt := func(effect string) bool { return released.Feature == 6 && strings.Contains(effect, " lenient") }
+		// Level 6 has refused the changes of this network. Level 5 ignored the column Owner, which now fills an empty owner.
+		isExempt := func(effect string) bool {
+			return strings.Contains(effect, " lenient") && (released.Feature == 6 || strings.HasPrefix(effect, "device 8a00000001 "))
+		}
 		if diff := cmp.Diff(want.effects, got.effects, cmpopts.IgnoreSliceElements(isExempt)); diff != "" {
 			t.Errorf("%s: the effects differ (-release +pair):\n%s", p.name, diff)
 		}
