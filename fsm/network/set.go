@@ -81,10 +81,10 @@ type orderItem struct {
 	device  vl1.Address
 }
 
-// admission counts the networks in which a device is authorized.
+// admission is a network in which a device is authorized.
 type admission struct {
-	device   vl1.Address
-	networks int
+	device  vl1.Address
+	network vl2.NetworkID
 }
 
 // degree is small, because each change copies a tree node.
@@ -99,7 +99,12 @@ func byDevice(a, b deviceItem) bool {
 	return a.address < b.address
 }
 
-func byAddress(a, b admission) bool { return a.device < b.device }
+func byAddress(a, b admission) bool {
+	if a.device != b.device {
+		return a.device < b.device
+	}
+	return a.network < b.network
+}
 
 func byIP(a, b holderItem) bool {
 	if a.network != b.network {
@@ -193,7 +198,19 @@ type Admissions struct{ *byte }
 func (s *Set) Admissions() Admissions { return s.get().admissions }
 
 // Authorizes reports whether a device is authorized in any network.
-func (s *Set) Authorizes(a vl1.Address) bool { return s.get().admitted.Has(admission{device: a}) }
+func (s *Set) Authorizes(a vl1.Address) bool {
+	for range s.Authorizing(a) {
+		return true
+	}
+	return false
+}
+
+// Authorizing yields the networks in which a device is authorized, ascending.
+func (s *Set) Authorizing(a vl1.Address) iter.Seq[vl2.NetworkID] {
+	return func(yield func(vl2.NetworkID) bool) {
+		s.get().admitted.AscendGreaterOrEqual(admission{device: a}, func(i admission) bool { return i.device == a && yield(i.network) })
+	}
+}
 
 // Devices yields the devices of a network, ascending by address.
 func (s *Set) Devices(id vl2.NetworkID) iter.Seq[*Device] { return s.DevicesFrom(id, 0) }

@@ -222,7 +222,9 @@ func (w *Writer) count(old, d *Device) {
 	}
 	either := cmp.Or(d, old)
 	id, a := either.Network, either.Address
-	w.admit(a, is.authorized-was.authorized)
+	if is.authorized != was.authorized {
+		w.admit(admission{a, id}, is.authorized > 0)
+	}
 	next := w.entry(id)
 	if next == nil {
 		return
@@ -241,20 +243,13 @@ func (w *Writer) count(old, d *Device) {
 	}
 }
 
-// admit adds to the number of networks in which a device is authorized.
-func (w *Writer) admit(a vl1.Address, networks int) {
-	if networks == 0 {
-		return
-	}
+// admit records that a device has become authorized in a network, or no longer is.
+func (w *Writer) admit(a admission, isAuthorized bool) {
 	w.s.admissions = Admissions{new(byte)}
-	before, ok := w.s.admitted.ReplaceOrInsert(admission{a, networks})
-	if !ok {
-		return // one look-up for most devices: a restore has a million
-	}
-	if networks += before.networks; networks > 0 {
-		w.s.admitted.ReplaceOrInsert(admission{a, networks})
+	if isAuthorized {
+		w.s.admitted.ReplaceOrInsert(a)
 	} else {
-		w.s.admitted.Delete(admission{device: a})
+		w.s.admitted.Delete(a)
 	}
 }
 
