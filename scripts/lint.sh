@@ -16,7 +16,7 @@ if [[ -n $unformatted ]]; then
   failed=1
 fi
 
-"$GO" run ./scripts/ifheads || failed=1
+"$GO" run ./scripts/newcode || failed=1
 "$GO" vet ./... || failed=1
 "$GO" run "$GOLANGCI" run --timeout 10m ./... || failed=1
 

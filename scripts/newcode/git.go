@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// newHeads returns the forbidden heads that the work tree around dir has, and the base commit has not.
-func newHeads(dir, base string) ([]head, error) {
+// newFindings returns the findings that the work tree around dir has, and the base commit has not.
+func newFindings(dir, base string, rules []rule) ([]finding, error) {
 	top, err := git(dir, "rev-parse", "--show-toplevel")
 	if err != nil {
 		return nil, fmt.Errorf("the check needs the history to tell new code from old: run it in a git clone: %w", err)
@@ -22,11 +22,11 @@ func newHeads(dir, base string) ([]head, error) {
 	if err := checkBase(root, base); err != nil {
 		return nil, err
 	}
-	old, err := headsAtBase(root, base)
+	old, err := findAtBase(root, base, rules)
 	if err != nil {
 		return nil, err
 	}
-	current, err := headsInWorkTree(root, base)
+	current, err := findInWorkTree(root, base, rules)
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +43,8 @@ func checkBase(root, base string) error {
 	return fmt.Errorf("this repository lacks commit %s, which marks the old code: fetch it, or name another one with -base", base)
 }
 
-// headsAtBase reads the old versions of the files that were changed or deleted since.
-func headsAtBase(root, base string) (all []head, err error) {
+// findAtBase reads the old versions of the files that were changed or deleted since.
+func findAtBase(root, base string, rules []rule) (all []finding, err error) {
 	names, err := goFiles(root, "diff", "--name-only", "--no-renames", "--diff-filter=DM", base)
 	if err != nil {
 		return nil, err
@@ -54,7 +54,7 @@ func headsAtBase(root, base string) (all []head, err error) {
 		if err != nil {
 			return nil, err
 		}
-		found, err := findHeads(name, []byte(source))
+		found, err := find(name, []byte(source), rules)
 		if err != nil {
 			return nil, fmt.Errorf("commit %s: %w", base, err)
 		}
@@ -63,8 +63,8 @@ func headsAtBase(root, base string) (all []head, err error) {
 	return all, nil
 }
 
-// headsInWorkTree reads the files that were changed or added since the base, whether they are committed or not.
-func headsInWorkTree(root, base string) (all []head, err error) {
+// findInWorkTree reads the files that were changed or added since the base, whether they are committed or not.
+func findInWorkTree(root, base string, rules []rule) (all []finding, err error) {
 	changed, err := goFiles(root, "diff", "--name-only", "--no-renames", base)
 	if err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func headsInWorkTree(root, base string) (all []head, err error) {
 		if err != nil {
 			return nil, err
 		}
-		found, err := findHeads(name, source)
+		found, err := find(name, source, rules)
 		if err != nil {
 			return nil, err
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
-// source returns a file with one if for each head, in the lines from 3 on.
-func source(heads ...string) []byte {
+// withHeads returns a file with one if for each head, in the lines from 3 on.
+func withHeads(heads ...string) []byte {
 	text := "package p\nfunc f() {\n"
 	for _, h := range heads {
 		text += "if " + h + " {}\n"
@@ -36,16 +36,43 @@ func TestFindHeads(t *testing.T) {
 		"s.run(); ok":                 call,
 		"ok {} else if run(); failed": call,
 	} {
-		found, err := findHeads("p.go", source(text))
+		found, err := find("p.go", withHeads(text), []rule{checkHead})
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := ""
 		for _, h := range found {
-			got += h.fault
+			what, _, _ := strings.Cut(h.fault, " in the head")
+			got += what
 		}
 		if got != want {
 			t.Errorf("if %s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestOperatorsAndEmptyCases(t *testing.T) {
+	for body, want := range map[string]string{
+		"_ = a || b && c":                                "b && c",
+		"_ = a && b || c || d":                           "a && b",
+		"_ = a || (b && c)":                              "",
+		"_ = (a || b) && c":                              "",
+		"switch {\ncase a:\ncase b:\nf()\n}":             "case a:",
+		"switch {\ncase a: // why\n}":                    "",
+		"switch {\ncase a:\n\t// why\n}":                 "",
+		"switch {\ncase a:\n// about b\ncase b:\nf()\n}": "case a:",
+		"select {\ncase c <- 1:\ndefault:\n}":            "",
+	} {
+		found, err := find("p.go", []byte("package p\nfunc f() {\n"+body+"\n}\n"), []rule{checkOperators, checkEmptyCase})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, f := range found {
+			got += f.code
+		}
+		if got != want {
+			t.Errorf("%q: found %q, want %q", body, got, want)
 		}
 	}
 }
@@ -64,7 +91,7 @@ func TestOnlyNewCodeCounts(t *testing.T) {
 	}
 	write := func(dir, name string, heads ...string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(dir, name), source(heads...), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, name), withHeads(heads...), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -85,13 +112,13 @@ func TestOnlyNewCodeCounts(t *testing.T) {
 	fresh := t.TempDir()
 	run(fresh, "clone", origin, ".")
 	write(fresh, "copy.go", "b(); ok")
-	found, err := newHeads(fresh, base)
+	found, err := newFindings(fresh, base, []rule{checkHead})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got []string
 	for _, h := range found {
-		got = append(got, fmt.Sprintf("%s:%d %s", h.file, h.line, h.statement))
+		got = append(got, fmt.Sprintf("%s:%d %s", h.file, h.line, h.code))
 	}
 	if want := []string{"split.go:4 s.added++", "copy.go:3 b()"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -99,7 +126,7 @@ func TestOnlyNewCodeCounts(t *testing.T) {
 
 	shallow := t.TempDir()
 	run(shallow, "clone", "--no-local", "--depth=1", origin, ".")
-	if _, err := newHeads(shallow, base); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
+	if _, err := newFindings(shallow, base, nil); err == nil || !strings.Contains(err.Error(), "git fetch --unshallow") {
 		t.Errorf("in a shallow clone: %v", err)
 	}
 }
