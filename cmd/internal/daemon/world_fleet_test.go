@@ -166,10 +166,21 @@ func (f *twoRoots) lose(happens func(*host), hosts ...*host) *loss {
 // an entry that was still on its way at the loss.
 func (l *loss) wasTakenLast(g *simClient) bool { return slices.Contains(l.lost, g.attached(l.f.world)) }
 
+// dropTakenLast no longer counts such clients as those of other members, because the failover pushes them.
+func (l *loss) dropTakenLast() {
+	l.others = slices.DeleteFunc(l.others, func(g *simClient) bool {
+		if !l.wasTakenLast(g) {
+			return false
+		}
+		l.f.logEvent("%v after the loss, the log gives %v (%v) to a lost member", time.Since(l.at), g.Address(), g.family)
+		return true
+	})
+}
+
 // watch polls the clients for d. If all is set, it returns as soon as all clients are back.
 func (l *loss) watch(d time.Duration, all bool) {
 	for end := time.Now().Add(d); time.Now().Before(end) && !(all && len(l.back) == len(l.clients)); time.Sleep(50 * time.Millisecond) {
-		l.others = slices.DeleteFunc(l.others, l.wasTakenLast)
+		l.dropTakenLast()
 		for _, g := range l.clients {
 			_, was := l.back[g]
 			switch is := g.served(l.f.world, l.at); {

@@ -413,9 +413,16 @@ func (w *world) healthy() bool {
 
 // tail keeps the last lines of a member's log.
 type tail struct {
-	mu    sync.Mutex // guards lines
+	mu    sync.Mutex // guards the rest
 	lines [][]byte
 	also  func(line []byte) // may be nil
+}
+
+// tee passes all further lines to a function, too.
+func (t *tail) tee(also func(line []byte)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.also = also
 }
 
 func (t *tail) Write(b []byte) (int, error) {

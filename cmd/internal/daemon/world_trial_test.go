@@ -27,7 +27,8 @@ var (
 	trialSteps    = flag.String("trial.steps", "", "file to which TestTrial writes its steps, as JSON")
 )
 
-// TestTrial deals the faults of the lab to two clusters, and judges by the same rules. make replay runs it.
+// TestTrial deals the faults of the lab to two clusters. make replay runs it, and judges its steps by the lab's rules. So the test itself
+// fails only for another reason, such as members whose states differ.
 func TestTrial(t *testing.T) {
 	if *trialScenario == "" {
 		t.Skip("make replay runs it")
@@ -39,11 +40,6 @@ func TestTrial(t *testing.T) {
 	inTrial(t, s, os.Stdout, func(tr *trial) {
 		defer tr.writeSteps(*trialSteps)
 		tr.dealAll()
-		for _, step := range tr.Steps {
-			if len(step.Violations()) > 0 {
-				tr.fleet.Fail() // the trial has printed why
-			}
-		}
 	})
 }
 

@@ -44,10 +44,12 @@ type options struct {
 	twice      bool
 	onlyRepeat bool
 	shrink     bool
+	otherSeeds int
 	jobs       int
 	json       bool
 	goCommand  string
 	profile    string
+	without    string
 }
 
 var errUsage = errors.New("wrong usage")
@@ -111,10 +113,12 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.Float64Var(&s.Cores, "cores", s.Cores, "cores of each member; each comes with 2 GiB")
 	flags.StringVar(&o.test, "test", "", "run the tests of whole members that match this `regexp`, in place of the faults")
 	flags.BoolVar(&o.short, "short", false, "with -test: run the short form of the tests")
+	flags.StringVar(&o.without, "without", "", "send no resets for these `reasons`, separated by commas, to see what they are needed for")
 	flags.BoolVar(&o.packets, "packets", false, "print a line for each packet, to find where two runs part")
 	flags.BoolVar(&o.twice, "twice", false, "run each seed again, with another pace of the collector and with a story, and compare")
 	flags.BoolVar(&o.onlyRepeat, "only-repeat", false, "like -twice, but a broken rule is no failure")
 	flags.BoolVar(&o.shrink, "shrink", false, "drop faults while the seed still fails, and print the command for the rest")
+	flags.IntVar(&o.otherSeeds, "other-seeds", 50, "with -shrink: seeds on which the last three faults are tried, if more remain")
 	flags.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "runs at a time")
 	format = flags.String("o", "table", "table or json")
 	flags.StringVar(&o.goCommand, "go", "go", "the go `command`")
@@ -152,6 +156,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, fmt.Errorf("%q is not a flag", flags.Arg(0))
 	case !o.json && *format != "table":
 		return o, fmt.Errorf("-o is %q, but must be table or json", *format)
+	case o.otherSeeds < 0:
+		return o, errors.New("-other-seeds must not be negative")
 	case o.jobs < 1:
 		return o, errors.New("-jobs must be at least 1")
 	case len(o.seeds) > 1 && (o.shrink || o.Device != "" || o.profile != ""):
@@ -202,6 +208,9 @@ func (o *options) command() string {
 	args := scenarioArgs(o.Scenario)
 	if o.test != "" {
 		args = append(args, "-test", "'"+strings.ReplaceAll(o.test, "$", `\$\$`)+"'") // for make, within the quotes of ARGS
+	}
+	if o.without != "" {
+		args = append(args, "-without", strings.ReplaceAll(o.without, " ", ""))
 	}
 	if o.short {
 		args = append(args, "-short")

@@ -10,51 +10,107 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
 )
 
-// shrinkSeed prints a short history of a seed that fails in the same kind of step as its first failure.
+// shortEnough is the number of faults in a history that a person can follow.
+const shortEnough = 3
+
+// shrinker looks for a short history that fails in the same kind of step as the first failure of a seed.
+type shrinker struct {
+	world *world
+	o     options // of the history in hand
+	out   io.Writer
+	kind  string // see [failureKind]
+	best  result // the last run that has failed in that way
+}
+
+// shrinkSeed prints such a history.
 func shrinkSeed(ctx context.Context, w *world, o options, out io.Writer) error {
 	history, err := o.History()
 	if err != nil {
 		return err
 	}
-	best, err := w.run(ctx, o, o.collectorPace(), io.Discard)
+	first, err := w.run(ctx, o, o.collectorPace(), io.Discard)
 	if err != nil {
 		return err
 	}
-	if best.Passed {
-		return fmt.Errorf("there is nothing to shrink, because this passes: %s", best.Repeat)
+	if first.Passed {
+		return fmt.Errorf("there is nothing to shrink, because this passes: %s", first.Repeat)
 	}
-	kind := failureKind(best)
+	s := &shrinker{world: w, o: o, out: out, kind: failureKind(first), best: first}
 	var numbers []int
 	for _, f := range history {
 		numbers = append(numbers, f.Number)
 	}
-	// failsAt runs some faults, and returns the number of the one that fails.
-	failsAt := func(keep []int) (number int, fails bool, err error) {
-		o.Keep = keep
-		r, err := w.run(ctx, o, o.collectorPace(), io.Discard)
-		if err != nil {
-			return 0, false, err
-		}
-		number, fails = failureOfKind(r, kind, keep)
-		verdict := "do not fail in that way"
-		if fails {
-			verdict, best = "fail", r
-		}
-		fmt.Fprintf(out, "faults %v %s\n", keep, verdict)
-		return number, fails, nil
-	}
-	first, _ := failureOfKind(best, kind, numbers)
-	o.Keep, err = shrink(upTo(numbers, first), failsAt)
-	if err != nil {
+	last, _ := failureOfKind(first, s.kind, numbers)
+	if err := s.dropFaults(ctx, upTo(numbers, last)); err != nil {
 		return err
 	}
-	if best.Repeat != o.command() { // the best run had further faults at its end, and so another digest
-		if _, _, err := failsAt(o.Keep); err != nil {
+	if len(s.o.Keep) > shortEnough {
+		if err := s.tryOtherSeeds(ctx); err != nil {
+			return err
+		}
+	}
+	if s.best.Repeat != s.o.command() { // the best run had further faults at its end, and so another digest
+		if _, _, err := s.failsAt(ctx, s.o); err != nil {
 			return err
 		}
 	}
 	fmt.Fprintf(out, "\n%d of %d faults remain:\n  %s\n  repeat: %s\ndigest %s\n",
-		len(o.Keep), len(history), strings.Join(best.failures(), "\n  "), best.Repeat, best.Digest)
+		len(s.o.Keep), len(history), strings.Join(s.best.failures(), "\n  "), s.best.Repeat, s.best.Digest)
+	return nil
+}
+
+// failsAt runs the faults that the options keep, and returns the number of the one that fails.
+func (s *shrinker) failsAt(ctx context.Context, o options) (number int, fails bool, err error) {
+	r, err := s.world.run(ctx, o, o.collectorPace(), io.Discard)
+	if err != nil {
+		return 0, false, err
+	}
+	number, fails = failureOfKind(r, s.kind, o.Keep)
+	verdict := "do not fail in that way"
+	if fails {
+		verdict, s.best = "fail", r
+	}
+	fmt.Fprintf(s.out, "seed %d: faults %v %s\n", o.Seed, o.Keep, verdict)
+	return number, fails, nil
+}
+
+// dropFaults keeps as few faults of the seed in hand as it can. The history fails at its last fault.
+func (s *shrinker) dropFaults(ctx context.Context, history []int) (err error) {
+	s.o.Keep, err = shrink(history, func(keep []int) (int, bool, error) {
+		o := s.o
+		o.Keep = keep
+		return s.failsAt(ctx, o)
+	})
+	return err
+}
+
+// tryOtherSeeds deals the last kinds of faults with the following seeds, until one fails. A failure that needs an exact moment keeps
+// faults that only lead up to that moment, and another seed may meet it at once.
+func (s *shrinker) tryOtherSeeds(ctx context.Context) error {
+	history, err := s.o.History()
+	if err != nil {
+		return err
+	}
+	var kinds []string
+	for _, f := range history[len(history)-shortEnough:] {
+		kinds = append(kinds, f.Name)
+	}
+	for i := range uint64(s.o.otherSeeds) {
+		o := s.o
+		o.Seed += 1 + i
+		o.Scenario, err = o.Dealing(kinds)
+		if err != nil {
+			return err
+		}
+		number, fails, err := s.failsAt(ctx, o)
+		if err != nil {
+			return err
+		}
+		if fails {
+			s.o = o
+			return s.dropFaults(ctx, upTo(o.Keep, number))
+		}
+	}
 	return nil
 }
 

@@ -60,7 +60,7 @@ type result struct {
 	Digest  string       `json:"digest"` // "": the run has crashed
 	Passed  bool         `json:"passed"`
 	Steps   []judge.Step `json:"steps,omitempty"`
-	Error   string       `json:"error,omitempty"`   // the end of the output, if the run has failed without a broken rule
+	Error   string       `json:"error,omitempty"`   // the end of the output, if the run has failed for another reason than a broken rule
 	Differs string       `json:"differs,omitempty"` // how a second run has differed
 
 	CPU    time.Duration `json:"cpu_ns"`
@@ -83,7 +83,7 @@ func (w *world) run(ctx context.Context, o options, gogc int, live io.Writer) (r
 	out := &output{live: live}
 	cmd := exec.CommandContext(ctx, w.program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = w.source, out, out
-	cmd.Env = append(append(os.Environ(), overlay.Environment(o.Seed)...), fmt.Sprint("GOGC=", gogc))
+	cmd.Env = append(append(os.Environ(), overlay.Environment(o.Seed)...), fmt.Sprint("GOGC=", gogc), "ROOTD_REPLAY_WITHOUT="+o.without)
 	err = cmd.Run()
 	if ctx.Err() != nil {
 		return r, context.Cause(ctx)
@@ -101,9 +101,10 @@ func (w *world) run(ctx context.Context, o options, gogc int, live io.Writer) (r
 			return r, fmt.Errorf("read the steps of seed %d: %w", o.Seed, err)
 		}
 	}
-	if !r.Passed && len(r.brokenSteps()) == 0 {
+	if !r.Passed {
 		r.Error = strings.Join(out.last, "\n")
 	}
+	r.Passed = r.Passed && len(r.brokenSteps()) == 0
 	return r, nil
 }
 

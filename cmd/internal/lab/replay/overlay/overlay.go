@@ -77,9 +77,9 @@ func findRoot(ctx context.Context, command, dir string) (string, error) {
 	return link, os.Symlink(env.GOROOT, link)
 }
 
-// BuildTest compiles the tests of a package into a program.
+// BuildTest compiles the tests of a package into a program, with the build tag replay.
 func (g *Go) BuildTest(ctx context.Context, pkg, program string) error {
-	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-overlay", g.overlay, "-o", program, pkg}
+	args := []string{"test", "-c", "-vet=off", "-ldflags=-w", "-tags=replay", "-overlay", g.overlay, "-o", program, pkg}
 	cmd := exec.CommandContext(ctx, filepath.Join(g.root, "bin", "go"), args...)
 	cmd.Env = append(os.Environ(), "GOROOT="+g.root, "GOTOOLCHAIN=local", "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

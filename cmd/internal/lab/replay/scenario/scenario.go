@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
@@ -80,6 +81,21 @@ func (s *Scenario) History() ([]faults.Numbered, error) {
 		return nil, fmt.Errorf("-keep may only have the numbers of the faults, from 1 to %d", count)
 	}
 	return slices.DeleteFunc(history, func(f faults.Numbered) bool { return !slices.Contains(s.Keep, f.Number) }), nil
+}
+
+// Dealing returns the scenario that deals just these kinds of faults, in this order.
+func (s *Scenario) Dealing(kinds []string) (Scenario, error) {
+	only := *s
+	distinct := slices.Compact(slices.Sorted(slices.Values(kinds)))
+	only.Faults, only.Keep = strings.Join(distinct, ","), nil
+	only.Count = len(kinds) * len(distinct) // each round through the deck has each kind
+	history, err := only.History()
+	for _, f := range history {
+		if kept := len(only.Keep); kept < len(kinds) && f.Name == kinds[kept] {
+			only.Keep = append(only.Keep, f.Number)
+		}
+	}
+	return only, err
 }
 
 func lacks(n faults.Need) string {
