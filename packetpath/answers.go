@@ -24,7 +24,7 @@ func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
 	for i := range min(asked.Len(), maxWhois) {
 		a := asked.At(i)
 		w.inc(WhoisReceived)
-		if at != nil && w.planetRoot(a) != nil && w.handlePulse(s, at, a) {
+		if at != nil && w.planetRoot(a) != nil && w.handleKeepalive(s, at, a) {
 			continue
 		}
 		if !s.whois.Take(w.now, 1, l.WhoisRate, l.WhoisBurst) {

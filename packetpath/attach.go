@@ -499,7 +499,7 @@ func (w *worker) take(s *session, at *path) {
 
 // takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
 func (w *worker) takeFrom(member table.MemberID, s *session, at *path) {
-	s.marks.set(markAlsoAt(member), true)
+	s.reach.NoteFormer(member)
 	s.claimed.set(w.now)
 	w.take(s, at)
 }

@@ -23,11 +23,12 @@
 //	upstream.go   packets from and to a foreign planet      otherroots.go probes the other roots
 //	moon.go       relays for devices of that planet         capacity.go   keeps room for own devices
 //	takeover.go   takes the clients of a failed root        detour.go     packets whose usual way is in doubt
-//	pulse.go      finds clients whose path has broken       reopen.go     opens a NAT through another root
-//	requests.go   work for the maintenance loop             surroundings.go  which members and roots are heard
+//	keepalive.go  finds clients whose path has broken       reopen.go     opens a NAT through another root
+//	requests.go   asks for the test of a path               surroundings.go  which members and roots are heard
 //	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
 //	budget.go     limits addresses that have not answered   otherroots_verdict.go, otherroots_witnesses.go  judge the other roots
-//	latency.go    claims and corrects long round trips
+//	latency.go    claims and corrects long round trips      sweep.go      resets all clients of this member
+//	restart.go    notices that a client has restarted       hubs.go       resets all users of a gateway or server
 //	failover_share.go, failover_redirect.go, failover_pin.go  the three steps of a failover
 //
 // # Goroutines
@@ -37,7 +38,7 @@
 //   - a reader for each socket. It reads a batch, answers and relays all packets of it, and then decides where the peers of the batch should be;
 //   - workers for packets that are too expensive for a reader, with one queue for known peers and one for unknown peers;
 //   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, follows peers that roam,
-//     and watches the other roots;
+//     sends resets, and watches the other roots;
 //   - one predictor of ports, with a reader for each port that it has open;
 //   - one handoff manager, if there are other members.
 //

@@ -1,36 +1,41 @@
 package packetpath
 
+import "github.com/rootd/rootd/packetpath/internal/reset"
+
 // A path is tested when there is a reason to doubt it:
 //
-//   - the pulse on it has stopped (pulse.go);
+//   - the keepalives on it have stopped (keepalive.go);
 //   - packets are relayed on it while the client sends nothing there, as at a root that the client does not prefer;
 //   - a keep-alive got no answer.
 //
 // If two ECHOs get no answer, packets take another path or a detour (detour.go), and the client is reset in its other family, or by its
-// standby and another root. It takes more ECHOs if the client has lately missed some, and answered later ones.
+// standby and another root. It takes more ECHOs if the client has lately missed some, and answered later ones, or if many clients are
+// silent at once.
 const (
-	doubtEvery   = 1_000        // ms after an ECHO in which relays ask for no test
-	leastPatient = 300          // ms for the answer to an ECHO, at least
-	relayUnheard = pulseOverdue // ms of silence after which a path that relays use is tested; so a path with a pulse never is
+	doubtEvery   = 1_000                  // ms after an ECHO in which relays ask for no test
+	leastPatient = 300                    // ms for the answer to an ECHO, at least
+	relayUnheard = reset.KeepaliveOverdue // ms of silence after which a path that relays use is tested; one with keepalives never is
 
 	mostEchoes = 6 // of one check, however many packets the client loses
 
-	checkSlots = 64 // ticks of the maintenance loop; more than pulseOverdue
+	checkSlots = 64 // ticks of the maintenance loop; more than a keepalive takes
 )
 
 // check is a step that is due for one client.
 type check struct {
-	s       *session
-	doubted *path // the path that gets ECHOs
-	stopped *path // the path on which the pulse has stopped; if both are nil, the check waits for the next pulse
-	sinceMs int64 // of the last pulse, or of the first ECHO
-	echoes  int
+	s          *session
+	doubted    *path // the path that gets ECHOs
+	stopped    *path // the path on which the keepalives have stopped
+	sinceMs    int64 // of the last keepalive, or of the first ECHO
+	echoes     int
+	hasArrived bool // its first keepalive is due. A check that has neither this nor a path waits for a later one
 }
 
 // checks is a timing wheel with a slot for each tick of the maintenance loop, which owns it.
 type checks struct {
-	slots [checkSlots][]check
-	next  int
+	slots   [checkSlots][]check
+	next    int
+	silence reset.Silence
 }
 
 // add schedules a check for the first tick after a delay in ms.
@@ -52,7 +57,7 @@ func (c *checks) emptyTicks(most int) (n int) {
 func (c *checks) skip(ticks int) { c.next = (c.next + ticks) % checkSlots }
 
 // runChecks runs the checks of one tick.
-func (w *worker) runChecks(c *checks, b *roamBook) {
+func (w *worker) runChecks(c *checks) {
 	slot := &c.slots[c.next]
 	c.next = (c.next + 1) % checkSlots
 	for i, e := range *slot {
@@ -61,11 +66,13 @@ func (w *worker) runChecks(c *checks, b *roamBook) {
 		}
 		switch {
 		case e.doubted != nil:
-			w.checkPath(c, b, e)
+			w.checkPath(c, e)
 		case e.stopped != nil:
-			w.followStoppedPulse(c, b, e)
+			w.followKeepalive(e.s, e.stopped)
+		case e.hasArrived:
+			w.root.reportSign(reset.ArrivalUnconfirmed, e.s, nil)
 		default:
-			w.checkPulse(c, e)
+			w.checkKeepalive(c, e)
 		}
 	}
 	clear(*slot)
@@ -87,7 +94,7 @@ func (w *worker) watchRelay(s *session, at *path) {
 func (w *worker) requestDoubt(s *session, at *path) {
 	last := at.echoed.Load()
 	if w.now-last > doubtEvery && w.mayDoubt(s, at) && at.echoed.CompareAndSwap(last, w.now) {
-		w.request(request{kind: kindCheck, s: s, at: at})
+		w.request(request{s: s, at: at})
 	}
 }
 
@@ -108,18 +115,24 @@ func (w *worker) echoDoubted(c *checks, e check) {
 	e.echoes++
 	w.inc(PathChecks)
 	w.echoAsRelayed(e.s, e.doubted)
-	c.add(max(leastPatient, 2*int64(e.doubted.rtt.Load())), e)
+	patience := max(leastPatient, 2*int64(e.doubted.rtt.Load()))
+	if e.echoes >= doubtAfter && c.silence.IsWidespread(w.now) { // a member that is short of CPU must not add to its load
+		patience = max(patience, doubtEvery)
+	}
+	c.add(patience, e)
 }
 
-func (w *worker) checkPath(c *checks, b *roamBook, e check) {
+func (w *worker) checkPath(c *checks, e check) {
 	s, at := e.s, e.doubted
 	present := s.bestFor(at.addr.Addr()).Load()
 	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
+	isWidespread := c.silence.IsWidespread(w.now)
 	switch {
+	case heard && isWidespread: // the loss was not on the client's line
 	case heard:
 		s.noteEchoes(e.echoes)
-	case at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now):
-	case e.echoes < s.echoesNeeded():
+	case at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now): // the answer no longer matters
+	case e.echoes < s.echoesNeeded(), isWidespread && w.now-e.sinceMs < reset.Patience:
 		w.echoDoubted(c, e)
 	default:
 		w.inc(PathsBroken)
@@ -127,7 +140,7 @@ func (w *worker) checkPath(c *checks, b *roamBook, e check) {
 		w.revoke(s.id.Address)
 		if !w.trySibling(c, s, at) {
 			w.askPastRelay(s, at)
-			w.resetElsewhere(b, s, at)
+			w.resetElsewhere(s, at)
 		}
 	}
 }
@@ -162,7 +175,7 @@ func (w *worker) trySibling(c *checks, s *session, broken *path) bool {
 
 // resetElsewhere has a client reset on another path, because it no longer answers on at. Its partners are reset, too: nothing else
 // would take them off their direct paths if it has lost a family, or comes back with other ports.
-func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
+func (w *worker) resetElsewhere(s *session, at *path) {
 	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
 	switch member := w.memberOf(peer, !v6); {
 	case member == 0:
@@ -172,8 +185,8 @@ func (w *worker) resetElsewhere(b *roamBook, s *session, at *path) {
 		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
 	default:
 		if other := live(s.family(!v6), w.now); other != nil {
-			w.knockIfAnswered(b, s, other)
+			w.root.reportSign(reset.FamilyBroken, s, other)
 		}
 	}
-	w.retestPartners(s)
+	w.reportToPartners(reset.PeerSilent, s)
 }

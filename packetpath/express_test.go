@@ -135,11 +135,11 @@ func TestExpressForgets(t *testing.T) {
 		}},
 		{"its path expires", func(b *expressBench) {
 			b.peers[2].first.heard.Store(b.w.now - pathExpiry - 1)
-			b.w.visit(b.peers[2], newRTTBook())
+			b.w.visit(b.peers[2], &rttBook{})
 		}},
 		{"its session ends", func(b *expressBench) {
 			b.peers[2].heard.Store(b.w.now - sessionExpiry - 1)
-			b.w.visit(b.peers[2], newRTTBook())
+			b.w.visit(b.peers[2], &rttBook{})
 		}},
 		{"another member reports it", func(b *expressBench) {
 			c := b.w.root.NewReceiver()

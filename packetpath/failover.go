@@ -67,7 +67,6 @@ type Failover struct {
 	blocked      fifo // wait until the client accepts pushes again
 	late         fifo // wait because another member may take them first
 	settling     fifo
-	confirming   fifo                      // have arrived, and should send their pulse here
 	ended        []ended                   // epochs whose peers are not collected yet
 	offers       map[table.MemberID]*offer // see failover_offers.go
 	steps        []fsm.Handoff
@@ -195,7 +194,7 @@ func (c *Failover) pause(ctx context.Context, seen *fsm.State) bool {
 
 func (c *Failover) idle() bool {
 	isFilled := func(q fifo) bool { return len(q.all) > 0 }
-	queues := [...]fifo{c.pinning, c.blocked, c.late, c.settling, c.confirming}
+	queues := [...]fifo{c.pinning, c.blocked, c.late, c.settling}
 	return len(c.waiting)+len(c.ended)+len(c.offers) == 0 &&
 		!slices.ContainsFunc(queues[:], isFilled) && !slices.ContainsFunc(c.pushing[:], isFilled)
 }
@@ -204,7 +203,6 @@ func (c *Failover) idle() bool {
 func (c *Failover) abandon() {
 	c.waiting, c.pinning, c.blocked, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
 	c.failures, c.successors, c.ended = nil, nil, nil
-	c.confirming = fifo{}
 	clear(c.offers)
 }
 
@@ -239,11 +237,6 @@ func (c *Failover) work() {
 	}
 	for o := range c.settling.popDue(c.w.now) {
 		c.settle(c.w.root.view.State(), o)
-	}
-	for o := range c.confirming.popDue(c.w.now) {
-		if s := c.w.root.sessions.get(o.peer); s != nil && s.sincePulse(c.w.now) > pulseOverdue {
-			c.retestIfHere(s)
-		}
 	}
 	for try := len(c.pushing) - 1; try >= 0; try-- {
 		for o := range c.pushing[try].popDue(c.w.now) {

@@ -2,12 +2,16 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 )
 
 // Without a quorum the log declares nobody down, so no failover begins. Then a standby that has not heard the member of a peer for some
 // seconds offers itself, by a knock. That takes no peer from a member that lives: the peer keeps the path there if it answers, and a standby
 // that is cut off claims a long round trip (takeover.go). The redirects that make the move last follow when the log has declared the member
 // down.
+
+// offersAhead bounds the offers in the queue of resets. The member may be back before later ones are due.
+const offersAhead = 2 * resetsPerTick
 
 // offer holds the peers of a silent member for which this member is the standby.
 type offer struct {
@@ -34,11 +38,11 @@ func (c *Failover) offerToLost() {
 		}
 	}
 	for member, o := range c.offers {
-		for o.shardsLeft > 0 && len(w.root.requests) < roamQueue/2 {
+		for o.shardsLeft > 0 && w.root.resets.Len() < offersAhead {
 			o.shardsLeft--
 			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
 		}
-		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && len(w.root.requests) < roamQueue/2 {
+		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && w.root.resets.Len() < offersAhead {
 			peer := o.late[len(o.late)-1]
 			o.late = o.late[:len(o.late)-1]
 			if w.memberOf(peer.peer, !peer.v4) == member {
@@ -52,7 +56,7 @@ func (c *Failover) offerToLost() {
 // redirect the peer to themselves, and it might stay with the one that the log does not name.
 func (c *Failover) offerTo(s *session, member table.MemberID, o *offer) {
 	w, state := c.w, c.w.root.view.State()
-	c.resetIfAlsoAt(s, member)
+	c.reportFailure(s, member)
 	var rec table.Record
 	if w.root.standbyPath(s.id.Address) == nil || !state.PeerKeyless(s.id.Address, &rec) {
 		return
@@ -71,24 +75,22 @@ func (c *Failover) knockAsStandby(peer lost, o *offer) {
 	s, at := c.w.root.sessions.get(peer.peer), c.w.root.standbyPath(peer.peer)
 	if s != nil && at != nil {
 		o.peers = append(o.peers, peer)
-		c.w.request(request{kind: kindKnock, s: s, at: at})
+		c.w.root.reportSign(reset.MemberLost, s, at)
 	}
 }
 
-// resetIfAlsoAt resets a client of this member that may also have a path to a failed one. The client may be using that path, and no
-// failover would move it, because the log has it here.
-func (c *Failover) resetIfAlsoAt(s *session, failed table.MemberID) {
-	isSilent := !c.incarnations[failed].up || !c.w.around.hears(failed) // a member that has only begun another epoch still relays
-	mayUseIt := s.marks.has(markAlsoAt(failed)) || isSilent && s.mayRelayAnywhere(c.w.now)
-	if mayUseIt && s.called.since(c.w.now) >= callTakes {
-		c.knockIfHere(s)
+// reportFailure reports a client of this member that may also have a path to a failed one. One that this member has just taken may have a
+// path to any member: the one that gets its keepalives would take it back, unless that has failed since.
+func (c *Failover) reportFailure(s *session, failed table.MemberID) {
+	w := c.w
+	isSilent := !c.incarnations[failed].up || !w.around.hears(failed) // a member that has only begun another epoch still relays
+	wasJustTaken := s.claimed.since(w.now) < reset.KeepaliveOverdue+failureInLog
+	switch {
+	case s.reach.HasFormer(failed):
+		w.root.reportSign(reset.FormerMemberFailed, s, nil)
+	case isSilent && wasJustTaken:
+		w.root.reportSign(reset.MemberFailedAtArrival, s, nil)
 	}
-}
-
-// mayRelayAnywhere reports whether this member has just taken a client whose pulse does not come here. The member that gets the pulse would
-// take the client back, unless it has failed since.
-func (s *session) mayRelayAnywhere(now int64) bool {
-	return s.settled() && !s.relaysHere(now) && s.claimed.since(now) < pulseOverdue+failureInLog
 }
 
 // pinOffered completes the failover of the peers that have taken the offer. The log may have them here already, so no scan finds them.

@@ -5,40 +5,22 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // The last step of a [Failover]: the packets that make a peer that has arrived drop its paths to the failed member.
 
-// resetArrived makes a peer drop its dead paths. A member that can still send may revive one, so the reset is repeated unless the peer's
-// next pulse comes here.
+// resetArrived makes a peer drop its dead paths.
 func (c *Failover) resetArrived(o strandedPeer) {
 	s := c.w.root.sessions.get(o.peer)
 	if s == nil {
 		return
 	}
 	if o.of.Dead != restored {
-		s.marks.set(markAlsoAt(o.of.Dead), true) // the client may refuse the pins
+		s.reach.NoteFormer(o.of.Dead) // the client may refuse the pins
 	}
-	c.knockIfHere(s)
-	if s.settled() {
-		o.due = c.w.now + pulseOverdue
-		c.confirming.push(o)
-	}
-}
-
-func (c *Failover) knockIfHere(s *session) {
-	_, elsewhere := c.w.elsewhere(s.id.Address, s)
-	if at := s.workingPath(c.w.now); at != nil && !elsewhere {
-		c.w.request(request{kind: kindKnock, s: s, at: at})
-	}
-}
-
-// retestIfHere resets a peer once it has answered an ECHO. This member may have stopped receiving, and a knock would keep the peer here.
-func (c *Failover) retestIfHere(s *session) {
-	if _, elsewhere := c.w.elsewhere(s.id.Address, s); !elsewhere {
-		c.w.request(request{kind: kindRetest, s: s})
-	}
+	c.w.root.reportSign(reset.FailoverArrived, s, nil)
 }
 
 // pin redirects a peer that has arrived to this member again, so that the client drops the path to the failed member.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -156,7 +157,7 @@ func (c *Failover) call(o *strandedPeer, near *path, key *vl1.Key) {
 	o.called = w.now
 	s := w.root.sessions.get(o.peer)
 	if near != nil && s != nil {
-		w.request(request{kind: kindKnock, s: s, at: near})
+		w.root.reportSign(reset.Failover, s, near)
 		if !again {
 			return
 		}

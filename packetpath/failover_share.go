@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo/steer"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -51,7 +52,7 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	for _, failure := range c.failures[known:] {
 		c.pinOffered(failure)
 		for shard := range sessionShards {
-			c.w.root.sessions.each(shard, func(s *session) { c.resetIfAlsoAt(s, failure.Dead) })
+			c.w.root.sessions.each(shard, func(s *session) { c.reportFailure(s, failure.Dead) })
 		}
 	}
 	c.collect(ctx, state)
@@ -80,17 +81,14 @@ func (was incarnation) hasJustClosed(now incarnation) bool {
 	return was.up && (now.closed&^was.closed != 0 || now.closed != 0 && hasEnded)
 }
 
-// sweepStrays resets the clients of this member whose pulse does not come here. They may relay through a closed endpoint of another member,
+// sweepStrays resets the clients of this member whose keepalives do not come here. They may relay through a closed endpoint of another member,
 // and no failover would move them, because the log has them here.
 func (c *Failover) sweepStrays() {
-	if c.w.now-c.sweptMs < callTakes {
+	if c.w.now-c.sweptMs < reset.CallTakes {
 		return // the end of the epoch follows the verdict
 	}
 	c.sweptMs = c.w.now
-	select {
-	case c.w.root.strays <- struct{}{}:
-	default: // one is due already
-	}
+	c.w.root.resets.AddSweep(reset.EndpointClosed)
 }
 
 // collect takes this member's share of the peers of all members that failed recently. That includes peers that were still failing over to

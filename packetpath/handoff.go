@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -209,6 +210,16 @@ func (w *worker) findMain(s *session, ep netip.AddrPort) {
 	}
 }
 
+// handedTo returns the target of a handoff at which the peer has arrived, 0: none.
+func (s *session) handedTo() table.MemberID {
+	for i := range s.leaving {
+		if l := &s.leaving[i]; l.to.Load() != 0 && l.arrived.Load() {
+			return table.MemberID(l.to.Load())
+		}
+	}
+	return 0
+}
+
 // sentTo reports whether this member sent a peer to the member that claims it, and records the arrival.
 func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 	s := w.root.sessions.get(f.peer)
@@ -223,12 +234,10 @@ func (w *worker) sentTo(member table.MemberID, f peerFamily) bool {
 	if o := l.origin.Load(); o != nil {
 		var space [32]byte
 		b := vl1.AppendEndpoint(s.id.Address.Append(space[:0]), o.addr)
-		w.notify(member, kindMain, binary.BigEndian.AppendUint32(b, uint32(min(s.greeted.since(w.now), math.MaxUint32))))
+		w.notify(member, kindMain, binary.BigEndian.AppendUint32(b, uint32(min(w.now-s.reach.HelloMs(), math.MaxUint32))))
 	}
 	w.sendPartners(member, s)
-	if s.marks.has(markOwedReset) {
-		w.passOwedReset(s)
-	}
+	w.root.reportOwed(s, w.now)
 	return true
 }
 
@@ -244,14 +253,14 @@ func (w *worker) mainPath(b []byte) {
 	}
 	w.findMain(s, ep)
 	if age := b[vl1.AddressLen+size:]; len(age) >= 4 {
-		s.greeted.set(w.now - int64(binary.BigEndian.Uint32(age)))
+		s.reach.SetHelloMs(w.now - int64(binary.BigEndian.Uint32(age)))
 	}
 }
 
 // hasMoved reports whether a client that uses only one member has arrived at the target of its handoff, and has had the time to leave this
 // member.
 func (s *session) hasMoved(l *leaving, now int64) bool {
-	return s.settled() && l.arrived.Load() && s.called.since(now) >= callTakes
+	return s.settled() && l.arrived.Load() && s.reach.SinceCalled(now) >= reset.CallTakes
 }
 
 // comesBack reports whether a packet shows that a peer which is away needs this member again, and ends the silence if so. A client that has
@@ -615,7 +624,7 @@ func (c *handoffManager) consider(state *fsm.State, s *session) (here bool) {
 // wasJustTakenFrom reports whether a knock has brought the peer here from a member a moment ago. The log may not show yet that the other
 // member has failed, and a handoff to it would leave the peer without a path.
 func (s *session) wasJustTakenFrom(member table.MemberID, now int64) bool {
-	return s.marks.has(markAlsoAt(member)) && s.called.since(now) < failureInLog
+	return s.reach.HasFormer(member) && s.reach.SinceCalled(now) < failureInLog
 }
 
 // busy reports whether there is a step for the peer that may not be in the log yet.
@@ -726,7 +735,8 @@ func (c *handoffManager) redirect(state *fsm.State, m *move, rec *table.Record) 
 	l.arrived.Store(false)
 	l.origin.Store(&m.origin)
 	l.to.Store(uint32(m.target))
-	m.s.marks.set(markSentTwice|marksAlsoAt, false)
+	m.s.marks.set(markSentTwice, false)
+	m.s.reach.SetFormers(0)
 	w.revoke(m.s.id.Address)
 	w.inc(HandoffsSent)
 	if protocol := m.s.protocol(); protocol != 0 && protocol <= introduces {
@@ -746,7 +756,7 @@ func redirectPath(to netip.AddrPort) vl1.DirectPath {
 
 func (w *worker) sendRedirect(on origin, s *session, paths ...vl1.DirectPath) {
 	w.seal(on, s, w.redirectPacket(s, paths...))
-	s.called.set(w.now)
+	s.reach.NoteCalled(w.now)
 }
 
 func (w *worker) redirectPacket(s *session, paths ...vl1.DirectPath) vl1.Packet {
@@ -861,7 +871,7 @@ func (c *handoffManager) resetOnReturn(state *fsm.State, m *move) {
 	}
 	if at := m.s.heardSince(m.v6, m.began); at != nil {
 		m.wasReset = true
-		c.w.request(request{kind: kindKnock, s: m.s, at: at})
+		c.w.root.reportSign(reset.HandoffFailed, m.s, at)
 	}
 }
 

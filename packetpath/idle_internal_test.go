@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -69,7 +69,7 @@ func newIdleFleet(tb testing.TB, devices int) *idleFleet {
 		commands = append(commands, some)
 	}
 	r.view = viewOf(tb, commands...)
-	f.maintenance = &maintenance{worker: r.newWorker(0), book: newRTTBook(), lookout: lookout{silentTicks: map[table.MemberID]int{}}}
+	f.maintenance = newMaintenance(r.newWorker(0))
 	return f
 }
 
@@ -81,7 +81,7 @@ func (f *idleFleet) advance(d time.Duration) {
 
 // round lets five seconds pass, in which each device sends its pulse.
 func (f *idleFleet) round() {
-	const ticks = pulseEvery / 100
+	const ticks = reset.KeepaliveEvery / 100
 	for tick := range ticks {
 		for some := range slices.Chunk(f.pulses[len(f.pulses)*tick/ticks:len(f.pulses)*(tick+1)/ticks], batchSize) {
 			for i, m := range some {

@@ -159,8 +159,8 @@ func (e *exporter) session(s *session) {
 			}
 		}
 	}
-	b = binary.BigEndian.AppendUint64(s.appendPaths(b), uint64(s.greeted.ms()))
-	e.record(recordSession, binary.BigEndian.AppendUint32(b, s.marks.bits.Load()&uint32(marksAlsoAt)))
+	b = binary.BigEndian.AppendUint64(s.appendPaths(b), uint64(s.reach.HelloMs()))
+	e.record(recordSession, binary.BigEndian.AppendUint32(b, s.reach.Formers()))
 }
 
 func (s *session) appendPaths(b []byte) []byte {
@@ -313,8 +313,8 @@ func (d *importer) session() *session {
 		s.choose()
 	}
 	if len(d.rest) > 0 { // older versions end here
-		s.greeted.set(d.time())
-		s.marks.set(mark(d.number(4))&marksAlsoAt, true)
+		s.reach.SetHelloMs(d.time())
+		s.reach.SetFormers(uint32(d.number(4)))
 	}
 	return s
 }

@@ -1,6 +1,9 @@
 package packetpath
 
-import "github.com/rootd/rootd/transport/vl1"
+import (
+	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/transport/vl1"
+)
 
 // A member that steps back (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
 // until another such answer changes it. If the member did not correct it later, the client could prefer the next member that steps back.
@@ -45,7 +48,7 @@ func (w *worker) steerByLatency(s *session, at *path, helloID uint64, ok vl1.OKH
 		s.marks.set(markSlowed, true)
 		s.marks.set(markCorrected, false)
 		if at.confirmed.Load() && s.settled() && w.testsPaths() {
-			w.request(request{kind: kindKnock, s: s, at: at})
+			w.root.reportSign(reset.MemberWithdrawn, s, at)
 		}
 	case s.marks.has(markSlowed) && at.confirmed.Load():
 		s.marks.set(markCorrected, true)

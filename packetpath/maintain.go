@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -24,9 +25,11 @@ const (
 // a timer. A member with few sessions rests: it leaves out the ticks in which nothing is due, up to the next whole second.
 type maintenance struct {
 	*worker
-	book    *rttBook
-	lookout lookout
-	sweep   sweep
+	book     *rttBook
+	lookout  lookout
+	resets   *resetter
+	roams    *roamBook
+	hubUsers []vl1.Address // space for one tick
 
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
@@ -47,7 +50,6 @@ type rttBook struct {
 	planets  int // planets that may be sent without a HELLO in this tick
 	standbys int // messages to standbys that may be sent in this tick
 
-	roams            *roamBook
 	checks           checks
 	membersHash      uint64 // see watchMembers
 	membersChangedMs int64
@@ -55,11 +57,17 @@ type rttBook struct {
 	drains           bool  // this member
 }
 
-func newRTTBook() *rttBook { return &rttBook{roams: newRoamBook()} }
+func newMaintenance(w *worker) *maintenance {
+	m := &maintenance{worker: w, book: &rttBook{}, lookout: lookout{silentTicks: map[table.MemberID]int{}}}
+	m.resets = newResetter(w, &m.book.checks)
+	m.roams = &roamBook{roams: map[roamKey]*roam{}, resets: m.resets}
+	m.hubUsers = make([]vl1.Address, 0, resetsPerTick)
+	return m
+}
 
 // maintain runs the maintenance loop.
 func (w *worker) maintain(ctx context.Context) {
-	m := &maintenance{worker: w, book: newRTTBook(), lookout: lookout{silentTicks: map[table.MemberID]int{}}}
+	m := newMaintenance(w)
 	m.tick = wait.NextTick(maintainTick)
 	var overdue <-chan struct{}
 	if w.root.hearing != nil {
@@ -71,16 +79,16 @@ func (w *worker) maintain(ctx context.Context) {
 			return
 		case r := <-w.root.roams:
 			m.wake()
-			w.beginRoam(m.book.roams, r)
+			w.beginRoam(m.roams, r)
 		case e := <-w.root.roamedPartners:
 			m.wake()
-			w.partnerRoamed(m.book.roams, e)
+			w.partnerRoamed(m.resets, e)
 		case q := <-w.root.requests:
 			m.wake()
-			w.handleRequest(m.book, q)
-		case <-w.root.strays:
+			w.handleRequest(&m.book.checks, q)
+		case <-w.root.resets.Ready():
 			m.wake()
-			m.sweep.wanted = max(m.sweep.wanted, sweepStrays)
+			m.resets.drain()
 		case message := <-w.root.rootMessages:
 			m.wake()
 			w.handleRootMessage(&m.lookout.roots, message)
@@ -115,10 +123,11 @@ func (m *maintenance) runTick() {
 	book, seen := m.book, m.root.view.State()
 	m.endRest(m.restTicks)
 	m.begin()
-	m.sweep.wanted = max(m.sweep.wanted, m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery))
-	m.advanceSweep(&m.sweep, book.roams)
-	m.runChecks(&book.checks, book.roams)
-	m.advanceRoams(book.roams)
+	m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery)
+	m.runChecks(&book.checks)
+	m.advanceHubs()
+	m.resets.tick()
+	m.advanceRoams(m.roams)
 	m.watchMembers(book)
 	book.drains = drains(seen, m.root.member)
 	m.keepLane()
@@ -157,7 +166,10 @@ func (m *maintenance) rest(seen *fsm.State) {
 
 func (m *maintenance) visitShards(n int) {
 	for range n {
-		m.root.sessions.each(m.shard, func(s *session) { m.visit(s, m.book) })
+		m.root.sessions.each(m.shard, func(s *session) {
+			m.resets.visit(s)
+			m.visit(s, m.book)
+		})
 		m.shard = (m.shard + 1) % sessionShards
 		m.flush() // a delay until the end of the tick would add to the measured round trips
 		m.begin()
@@ -166,10 +178,9 @@ func (m *maintenance) visitShards(n int) {
 
 // mayRest reports whether nothing depends on the single ticks. The express lane takes them as a sign of life.
 func (m *maintenance) mayRest() bool {
-	isSweeping := m.sweep.wanted != sweepNone || m.sweep.shardsLeft > 0
-	isResetting := len(m.book.roams.roams)+len(m.book.roams.resets) > 0
+	isResetting := len(m.roams.roams) > 0 || !m.resets.isIdle() || !m.root.hubs.isIdle()
 	missesMember := len(m.around.silent) > 0 || m.now-m.overdueMs < wait.Rest.Milliseconds()
-	return m.root.sessions.len() <= restingSessions && !isSweeping && !isResetting && !missesMember && m.root.lane == nil
+	return m.root.sessions.len() <= restingSessions && !isResetting && !missesMember && m.root.lane == nil
 }
 
 // visit does what is due for one session.
@@ -197,15 +208,14 @@ func (w *worker) visit(s *session, book *rttBook) {
 	}
 	w.recordIfOwn(s)
 	s.forgetCorrection()
-	w.finishSweep(book.roams, s)
-	w.watchPulse(&book.checks, s)
+	book.checks.watchKeepalive(s, w.now)
 	w.keepWarm(s)
 	w.reopenNAT(s)
 	w.keepStandbyOpen(s)
 	w.askStandby(s, book)
 	w.refreshRoundTrip(s, book)
 	w.updatePlanet(s, book)
-	if book.drains && !s.marks.has(markOwedReset) {
+	if book.drains && s.reach.Owed(w.now) == 0 {
 		s.considered.set(w.now) // a member that stops may not make another visit
 	}
 	w.consider(s)
@@ -280,7 +290,7 @@ func (w *worker) warm(s *session, at *path) {
 		return // the peer would learn this path again
 	}
 	if at.missed.Load() == 1 && w.mayDoubt(s, at) {
-		w.request(request{kind: kindCheck, s: s, at: at})
+		w.request(request{s: s, at: at})
 		return
 	}
 	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.

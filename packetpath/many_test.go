@@ -176,7 +176,7 @@ func BenchmarkVisit(b *testing.B) {
 	const peers = 200_000
 	l := newBench(b)
 	crowd(l, peers)
-	w, book, shard := l.w, newRTTBook(), 0
+	w, book, shard := l.w, &rttBook{}, 0
 	b.ReportAllocs()
 	for b.Loop() {
 		w.root.sessions.each(shard, func(s *session) { w.visit(s, book) })

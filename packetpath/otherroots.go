@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -129,7 +130,7 @@ func (w *worker) noteRoot(kind rootEventKind, payload []byte, from origin) {
 		return
 	}
 	if kind == rootEchoed && payload[0]&flagResets != 0 {
-		w.retestPeer(vl1.Address(binary.BigEndian.Uint64(payload[1:])))
+		w.reportToMember(reset.OtherRootAsked, vl1.Address(binary.BigEndian.Uint64(payload[1:])))
 		return
 	}
 	select {

@@ -139,18 +139,3 @@ func FuzzSightings(f *testing.F) {
 		}
 	})
 }
-
-func TestSincePulse(t *testing.T) {
-	const wraps = 1 << 32
-	for _, c := range []struct{ pulsed, now, want int64 }{
-		{wraps + 1_000, wraps + 6_000, 5_000},
-		{wraps - 1_000, wraps + 4_000, 5_000},
-		{wraps + 1_003, wraps + 1_000, 0},
-	} {
-		var s session
-		s.pulsed.Store(uint32(c.pulsed))
-		if got := s.sincePulse(c.now); got != c.want {
-			t.Errorf("pulse at %d, now %d: %d ms, want %d", c.pulsed, c.now, got, c.want)
-		}
-	}
-}

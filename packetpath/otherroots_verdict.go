@@ -1,8 +1,6 @@
 package packetpath
 
 import (
-	"slices"
-
 	"github.com/rootd/rootd/transport/loss"
 )
 
@@ -165,8 +163,18 @@ func (f rootFate) sweep(now int64) (kind sweepKind, takenOver bool) {
 	default:
 		kind, takenOver = sweepStrays, true
 	}
-	if slices.Max(f.lastSweeps[kind:]) > f.sinceMs {
+	if f.wasSwept(kind) {
 		kind = sweepNone
 	}
 	return kind, takenOver
+}
+
+// wasSwept reports whether a sweep that includes a kind has begun since the change.
+func (f rootFate) wasSwept(kind sweepKind) bool {
+	for including := kind; including < sweepKinds; including++ {
+		if f.lastSweeps[including] > f.sinceMs {
+			return true
+		}
+	}
+	return false
 }

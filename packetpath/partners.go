@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/loss"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -13,7 +14,7 @@ import (
 // root must remember them, because it sees nothing of a partner that sends on a dead direct path.
 //
 // The list goes with the peer to its standby and to the target of a handoff. It is not in the log, so it is lost when the member stops.
-// Partners that are not in the list are found when the peer sends them something through the root.
+// Partners that are not in the list are found when the peer sends them something through the root, or by their network (hubs.go).
 const (
 	maxPartners = 16
 	// findPartnersFor is how long, in ms, a new partner of a peer that roamed counts as a forgotten one. Clients announce their multicast
@@ -28,15 +29,12 @@ type partners struct {
 	slots    [maxPartners]atomic.Uint64 // address and pendingPartner; 0: free
 	added    atomic.Uint32              // number of additions; the next one replaces the oldest
 	roamedMs atomic.Int64
-	resets   Bucket                    // of this peer, because its partners roam
-	retests  Bucket                    // the same, because they restart or lose a family
+	limits   [reset.LimitCount]Bucket  // of the resets of this peer that others cause
 	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
-
-	unexpectedMs atomic.Int64 // of the last unexpected HELLO, until the partners are reset for it (restart.go)
 
 	beforeRelay atomic.Pointer[path] // its last direct path before it came through the TCP relay of another root, or nil
 
-	// echoLoss has the pulses of the peer, and the ECHOs of the checks that it has passed. Only the maintenance loop uses it.
+	// echoLoss has the keepalives of the peer, and the ECHOs of the checks that it has passed. Only the maintenance loop uses it.
 	echoLoss loss.History
 }
 
@@ -169,14 +167,17 @@ func (s *session) hasPartners() bool {
 	return false
 }
 
-// retestPartners has the partners of a client reset. Another root has partners, too, but its many HELLOs do not mean that it restarts.
-func (w *worker) retestPartners(s *session) {
-	p := s.partners.Load()
-	if p == nil || !w.isClient(s) {
+// reportToPartners reports a sign to all that may have a direct path to a client. Another root has partners, too, but its many HELLOs do not
+// mean that it restarts.
+func (w *worker) reportToPartners(why reset.Reason, s *session) {
+	if !w.isClient(s) {
 		return
 	}
-	for partner := range p.all {
-		w.retestPeer(partner)
+	w.root.reportToUsers(s, w.now)
+	if p := s.partners.Load(); p != nil {
+		for partner := range p.all {
+			w.reportToMember(why, partner)
+		}
 	}
 }
 
@@ -193,16 +194,6 @@ func (w *worker) allowIntroductions(s *session) {
 	w.revoke(s.id.Address) // the express lane introduces nobody
 }
 
-// retestPeer has a peer reset by the member that serves it.
-func (w *worker) retestPeer(peer vl1.Address) {
-	s := w.root.sessions.get(peer)
-	if member, ok := w.elsewhere(peer, s); ok {
-		w.notifyAbout(member, kindRetest, peerFamily{peer: peer})
-	} else if s != nil && w.isClient(s) {
-		w.request(request{kind: kindRetest, s: s})
-	}
-}
-
 // roamedPartner is the new endpoint of a partner of a peer that this member serves.
 type roamedPartner struct {
 	of      *session
@@ -216,18 +207,20 @@ func (w *worker) queueRoamedPartner(e roamedPartner) {
 	case w.root.roamedPartners <- e:
 	default:
 		w.inc(RoamsDropped)
+		w.root.reportSign(reset.PeerRoamed, e.of, nil)
 	}
 }
 
 // partnerRoamed resets a peer, and introduces it to its partner. The reset comes first, or it would suspend the new direct path.
-func (w *worker) partnerRoamed(b *roamBook, e roamedPartner) {
+func (w *worker) partnerRoamed(resets *resetter, e roamedPartner) {
 	s := e.of
 	at := live(s.bestFor(e.where.Addr()), w.now)
 	if at == nil || at.tcp || w.root.fenced.Load() || s.leaves(at, w.now) {
 		return // the partner's member tries again
 	}
 	s.addPartner(e.partner)
-	w.resetSoon(b, s, at)
+	w.root.reportSign(reset.PeerRoamed, s, at)
+	resets.drain()
 	w.rendezvous(s, at, e.partner, e.where)
 	if e.member != w.root.member {
 		w.notifyIntroduce(e.member, 0, e.partner, s.id.Address, at.addr)

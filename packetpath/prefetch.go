@@ -11,9 +11,9 @@ import (
 // With many peers, almost no session is in the cache, and each packet, visit or check would wait for its own. So each of them loads the
 // memory for a whole batch first. This is only a hint: whatever is missing is loaded when it is used.
 
-// pulseLen is the length of a WHOIS for one address. A pulse and an ECHO need the record of their sender. The verb is encrypted, so
+// keepaliveLen is the length of a WHOIS for one address. A keepalive and an ECHO need the record of their sender. The verb is encrypted, so
 // only the length shows that a packet may be one of them.
-const pulseLen = vl1.HeaderLen + vl1.AddressLen
+const keepaliveLen = vl1.HeaderLen + vl1.AddressLen
 
 // ahead is what a worker looks up for a whole batch.
 type ahead struct {
@@ -41,7 +41,7 @@ func (w *worker) prefetch(batch []udp.Message) {
 		logged := shared // the packet needs the record of the peer
 		if a.local[n] {
 			peer = vl1.Packet(b).Source()
-			logged = len(b) <= pulseLen || logged && vl1.Packet(b).Verb() == vl1.VerbHello
+			logged = len(b) <= keepaliveLen || logged && vl1.Packet(b).Verb() == vl1.VerbHello
 		} else {
 			w.prefetchRelay(b, &batch[i], lines)
 		}
@@ -113,7 +113,7 @@ func prefetchVisits(sessions []*session, lines *prefetch.Lines) {
 	prefetchBestPaths(sessions, lines)
 }
 
-// prefetchChecks loads what up to batchSize checks need while the pulse is regular.
+// prefetchChecks loads what up to batchSize checks need while the keepalives are regular.
 func (w *worker) prefetchChecks(due []check) {
 	a := &w.ahead
 	for i := range due {

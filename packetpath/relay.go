@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -275,7 +276,8 @@ type LinkSender interface {
 //	upstream   see [Upstream.FromMember]
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (doubt.go)
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
-//	retest     peer 5 | family: a partner of your peer, or another root, has lost a path; reset your peer
+//	retest     peer 5 | family: like reset, without the reason; below feature level 7
+//	reset      peer 5 | reason 1: your peer may have a dead path (package reset)
 //	predict    see [nat.Message]
 //	doubted    addresses of another root that miss the probes of this member (otherroots_witnesses.go)
 //	reached    the answer: those of them that this member reaches
@@ -304,6 +306,7 @@ const (
 	kindPredict      byte = 20
 	kindRootDoubted  byte = 21
 	kindRootReached  byte = 22
+	kindReset        byte = 23
 	kindSample       byte = 30
 )
 
@@ -420,6 +423,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
+	case kindReset:
+		w.resetFromMember(body)
 	case kindPredict:
 		w.predictionFromMember(body)
 	case kindRootDoubted, kindRootReached:
@@ -456,9 +461,17 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 		w.readyAtMember(from, f)
 	case kindStandby, kindStandbyAgain:
 		w.becomeStandby(from, f, kind == kindStandbyAgain)
-	case kindKnock, kindCheck, kindRetest:
+	case kindKnock:
 		if s := w.root.sessions.get(f.peer); s != nil {
-			w.request(request{kind: kind, s: s, v6: f.v6})
+			w.lostByMember(s, f.v6)
+		}
+	case kindCheck:
+		if s := w.root.sessions.get(f.peer); s != nil {
+			w.request(request{s: s, v6: f.v6})
+		}
+	case kindRetest:
+		if s := w.root.sessions.get(f.peer); s != nil {
+			w.root.reportSign(reset.PassedOn, s, nil)
 		}
 	}
 }

@@ -1,14 +1,13 @@
 package packetpath
 
-// request is work for the maintenance loop, which owns the resets and the checks of paths. Other members and the failover ask for it.
+// request asks the maintenance loop to test a path.
 type request struct {
-	kind byte // kindKnock, kindRetest or kindCheck
-	s    *session
-	v6   bool
-	at   *path // for a knock or a check; nil: the maintenance loop chooses
+	s  *session
+	v6 bool
+	at *path // nil: the path of the family v6, unless that was just heard
 }
 
-// request queues work, or drops it if too much is waiting. Whoever needs it asks again.
+// request queues a test, or drops it if too many are waiting. Its cause recurs: the next relayed packet, keepalive or visit asks again.
 func (w *worker) request(q request) {
 	select {
 	case w.root.requests <- q:
@@ -17,34 +16,10 @@ func (w *worker) request(q request) {
 	}
 }
 
-func (w *worker) handleRequest(book *rttBook, q request) {
-	s := q.s
-	if w.root.fenced.Load() {
-		return
+func (w *worker) handleRequest(c *checks, q request) {
+	if q.at == nil {
+		w.checkIdleFamily(c, q.s, q.v6)
+	} else {
+		w.doubt(c, q.s, q.at)
 	}
-	switch q.kind {
-	case kindCheck:
-		if q.at == nil {
-			w.checkIdleFamily(&book.checks, s, q.v6)
-		} else {
-			w.doubt(&book.checks, s, q.at)
-		}
-	case kindRetest:
-		w.retest(book.roams, s)
-	case kindKnock:
-		if q.at == nil {
-			q.at = w.pathForKnock(s, q.v6)
-		}
-		if q.at != nil {
-			w.knock(book.roams, s, q.at)
-		}
-	}
-}
-
-// pathForKnock returns the path on which this member reaches a client that another member has lost, or nil.
-func (w *worker) pathForKnock(s *session, v6 bool) *path {
-	if w.attachedHere(s, v6) {
-		return live(s.family(v6), w.now)
-	}
-	return w.root.standbyPath(s.id.Address)
 }

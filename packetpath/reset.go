@@ -1,137 +1,336 @@
 package packetpath
 
 import (
-	"cmp"
 	"net/netip"
+	"time"
+
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
-// No packet makes a client drop its path to another peer. But when a root reports a change of the client's external IP address, the client
-// tests all its paths of that family: each gets an ECHO, and is not used until it answers. Working paths are back after one round trip, and
-// the root relays in the meantime. That is a reset.
+// This file sends the resets that package reset decides on.
 //
-// The client compares only reports that came on the same socket from the same endpoint. So the true address alone resets neither a client
-// that has new sockets, nor the partner of a peer that roams. A reset is therefore two HELLOs in a row: the first reports another address,
-// the second the true one.
+// A client compares only reports of its address that came on the same socket from the same endpoint. So the true address alone resets
+// neither a client that has new sockets, nor the peer of one that roams. A reset is therefore several HELLOs in a row: the first ones report
+// other addresses, the last one the true one.
 const (
-	resetTries = 3
-	resetRetry = 1_000 // ms until HELLOs without an answer are sent again
-
-	// Any peer can become a partner of another one, and roam. These limits apply to the resets that partners cause.
-	resetPause = 5_000    // ms between two; a reset drops the dead paths to all partners, so the later ones can share the next
-	resetRate  = 1.0 / 30 // per second
-	resetBurst = 4
-	// A partner that restarts or loses a family has its own limit, so that it cannot delay the reset for one that roams.
-	retestRate  = 1.0 / 8
-	retestBurst = 8
+	maxResets     = 16_384 // at a time; precautions get only half of them
+	resetsPerTick = 1_000  // 10,000 a second
+	// decisionsPerTick keeps a tick short, although a sweep may find millions of devices that need no reset.
+	decisionsPerTick = 20_000
 )
 
-// pathReset is the reset of one address family of a peer.
-type pathReset struct {
-	s               *session
-	v6              bool
-	bothFamilies    bool
-	on              *path // the path of a knock; nil: the one that relays use
-	step            resetStep
-	triesLeft       int
-	beganMs, sentMs int64
-	restsUntilMs    int64 // of an idle one
-
-	hellosMs *int64 // when the peer last got the HELLOs of a reset; the entries of its two families share it
-	wasEarly bool   // the last HELLOs of this entry followed others within probeGap
-
-	// Reasons for another reset, which came up after the last one began.
-	wantsReset, wantsRetest bool
+// resetTarget is a device in the queue of resets.
+type resetTarget struct {
+	s  *session
+	at *path // the path that the sign names; nil: the one that relays use
 }
 
-// resetStep is what a reset waits for.
-type resetStep uint8
+// reportSign reports a sign that a device may need a reset. at may be nil. Any worker may call it.
+func (r *Root) reportSign(why reset.Reason, s *session, at *path) {
+	r.resets.Add(&s.reach, resetTarget{s, at}, why)
+}
 
-const (
-	resetIdle    resetStep = iota // the end of its pause
-	resetAsking                   // the answer to an ECHO, before it sends the HELLOs
-	resetSending                  // the answers to the HELLOs
-)
+// resetter takes signs from the queue, and sends their resets. The maintenance loop owns it.
+type resetter struct {
+	w                         *worker
+	checks                    *checks
+	attempts                  map[*session]*deviceReset
+	resetsLeft, decisionsLeft int // in this tick
+	sweep                     sweep
+}
 
-func (r *pathReset) wanted() bool { return r.wantsReset || r.wantsRetest }
+// deviceReset is the reset of a device, with its path.
+type deviceReset struct {
+	reset.Attempt
+	s       *session
+	offered *path // nil: the reset follows the path that relays use
+	v6      bool  // the family of that path
+}
 
-// mayHaveLostPaths reports whether the peer may have stopped using direct paths that work. Its partners drop the ECHOs of a reset that
-// closely follows another one. An introduction does not always help then: while a path to a partner is alive, though unused, a client
-// learns no other port of that partner on the same socket. Only another reset tests that path again.
-func (r *pathReset) mayHaveLostPaths() bool { return r.wasEarly && r.s.hasPartners() }
+func newResetter(w *worker, c *checks) *resetter {
+	return &resetter{w: w, checks: c, attempts: map[*session]*deviceReset{}, resetsLeft: resetsPerTick, decisionsLeft: decisionsPerTick}
+}
 
-// rests reports whether a tick can pass the reset over. After a power failure thousands wait, and each look at a session misses the cache.
-func (r *pathReset) rests(now int64) bool { return r.step == resetIdle && now < r.restsUntilMs }
+func (r *resetter) isIdle() bool {
+	return len(r.attempts) == 0 && r.w.root.resets.Len() == 0 && !r.sweep.isRunning() && !r.w.root.resets.HasSweep()
+}
 
-// allowed takes a token for a reset that is wanted, and reports whether there was one.
-func (r *pathReset) allowed(now int64) bool {
-	if !r.wanted() || now-r.beganMs < resetPause {
+// tick goes on with the resets that are running, and begins new ones.
+func (r *resetter) tick() {
+	r.resetsLeft, r.decisionsLeft = resetsPerTick, decisionsPerTick
+	for s, a := range r.attempts {
+		r.advance(a)
+		if a.IsOver(r.w.now) {
+			delete(r.attempts, s)
+		}
+	}
+	r.drain()
+	r.advanceSweep()
+}
+
+// drain decides about the signs in the queue, as far as there is room. The rest waits for the next tick.
+func (r *resetter) drain() {
+	for r.hasBudget() && len(r.attempts) < maxResets {
+		least := reset.DirectPath
+		if r.hasRoomForPrecautions() {
+			least = reset.Precaution
+		}
+		e, ok := r.w.root.resets.Take(least)
+		if !ok {
+			return
+		}
+		r.decisionsLeft--
+		r.decide(e.Reason, e.Target.s, e.Target.at)
+	}
+}
+
+func (r *resetter) hasBudget() bool { return r.resetsLeft > 0 && r.decisionsLeft > 0 }
+
+func (r *resetter) hasRoomForPrecautions() bool { return len(r.attempts) < maxResets/2 }
+
+func (r *resetter) decide(why reset.Reason, s *session, at *path) {
+	w, families := r.w, reset.Both
+	if at == nil {
+		at = s.workingPath(w.now)
+	} else if why == reset.PeerRoamed { // the other signs do not tell which family has the dead path
+		families = familiesOf(at)
+	}
+	device, member := r.device(s, at)
+	decision := reset.Decide(why, device, r.member(s))
+	s.reach.Note(why, decision)
+	if why.Rule().NeedsKeepalive && device.Client == reset.Current {
+		r.checks.add(reset.KeepaliveOverdue, check{s: s, hasArrived: true})
+	}
+	switch decision {
+	case reset.Begin:
+		r.begin(why, s, at, families)
+	case reset.PassOn:
+		w.notifyReset(member, s.id.Address, reset.PassedOn)
+	case reset.AwaitNext:
+		r.checks.add(reset.SecondOverdue-s.reach.SinceKeepalive(w.now), check{s: s, stopped: at})
+	case reset.Drop, reset.Owe, reset.Spare: // the record has noted it
+	}
+}
+
+// device returns what is known of a device, and the member that has it if that is another one. at may be nil.
+func (r *resetter) device(s *session, at *path) (d reset.Device, other table.MemberID) {
+	w := r.w
+	d = s.reach.Device(w.around.steppedBackMs, w.now)
+	switch {
+	case !w.isClient(s):
+		d.Client = reset.NoClient
+	case !s.settled():
+		d.Client = reset.Old
+	}
+	switch {
+	case at == nil:
+		d.Line = reset.NoPath
+	case at.tcp:
+		d.Line = reset.OnTCP
+	case s.echoesNeeded() > doubtAfter:
+		d.Line = reset.Lossy
+	}
+	if target := s.handedTo(); target != 0 {
+		d.Place = reset.HandedOff
+		return d, target
+	}
+	other, isElsewhere := w.elsewhere(s.id.Address, s)
+	switch {
+	case isElsewhere:
+		d.Place = reset.Elsewhere
+	case at != nil && s.leaves(at, w.now):
+		d.Place = reset.Leaving
+	}
+	return d, other
+}
+
+// member returns the state of this member, for a decision about a device.
+func (r *resetter) member(s *session) reset.Member {
+	w := r.w
+	m := reset.Member{OtherHasFailed: w.around.hasFailedMember(w.root.view.State(), w.root.member, s.reach.KeepaliveIsIPv6())}
+	switch {
+	case w.root.fenced.Load():
+		m.Role = reset.Fenced
+	case w.isOutnumbered():
+		m.Role = reset.Outnumbered
+	case w.around.stepsBack:
+		m.Role = reset.Withdrawn
+	}
+	return m
+}
+
+func familiesOf(at *path) reset.Families {
+	if at.addr.Addr().Is4() {
+		return reset.IPv4
+	}
+	return reset.IPv6
+}
+
+func (r *resetter) begin(why reset.Reason, s *session, at *path, families reset.Families) {
+	w, a := r.w, r.attempts[s]
+	if a == nil {
+		a = &deviceReset{s: s}
+		r.attempts[s] = a
+	}
+	r.resetsLeft--
+	rule := why.Rule()
+	if rule.Limit != reset.NoLimit {
+		a.Postpone(why, families)
+		r.beginWaiting(a)
+		return
+	}
+	a.offered, a.v6 = nil, !at.addr.Addr().Is4()
+	if rule.Method == reset.Offer {
+		at = s.adopt(at, w.now)
+		a.offered = at
+	}
+	r.do(a, a.Begin(&s.reach, why, r.describe(s, at), w.now), at)
+	if why.IsSweep() {
+		s.considerNotBefore(w.now + sweepFirst)
+		w.reclaim(s, at)
+	}
+}
+
+// beginWaiting begins a reset for the signs that have a limit, if one of them is allowed.
+func (r *resetter) beginWaiting(a *deviceReset) {
+	w, s := r.w, a.s
+	reasons, families := a.Waiting(w.now)
+	for why := range reasons.Each {
+		at := s.workingPath(w.now)
+		if families != reset.Both {
+			at = live(s.family(families == reset.IPv6), w.now)
+		}
+		if r.mustEnd(why, s, at) {
+			r.abandon(a)
+			return
+		}
+		limit := why.Rule().Limit
+		rate, burst := limit.Rate()
+		if s.partnersOrNew().limits[limit].Take(w.now, 1, rate, burst) {
+			a.offered, a.v6 = nil, !at.addr.Addr().Is4()
+			r.do(a, a.Begin(&s.reach, why, r.describe(s, at), w.now), at)
+			return
+		}
+	}
+}
+
+func (r *resetter) advance(a *deviceReset) {
+	w, s := r.w, a.s
+	if !a.IsRunning() {
+		r.beginWaiting(a)
+		return
+	}
+	at := a.offered
+	if at == nil {
+		at = live(s.family(a.v6), w.now)
+	}
+	if r.mustEnd(a.Reason(), s, at) {
+		r.abandon(a)
+		return
+	}
+	r.do(a, a.Advance(&s.reach, r.describe(s, at), w.now), at)
+}
+
+// mustEnd reports whether nothing more may be sent on a path, because things have changed since the decision. at may be nil.
+func (r *resetter) mustEnd(why reset.Reason, s *session, at *path) bool {
+	w := r.w
+	if at == nil || w.root.fenced.Load() || s.leaves(at, w.now) {
+		return true
+	}
+	if !w.around.stepsBack {
 		return false
 	}
-	limits := r.s.partnersOrNew()
-	return r.wantsRetest && limits.retests.Take(now, 1, retestRate, retestBurst) ||
-		r.wantsReset && limits.resets.Take(now, 1, resetRate, resetBurst)
+	device, _ := r.device(s, at)
+	return reset.MayBringBack(why, device, r.member(s))
 }
 
-// resetOf returns the entry for the family of a path, or nil if there are too many.
-func (w *worker) resetOf(b *roamBook, s *session, at *path) *pathReset {
-	key := s.familyOf(at)
-	if r := b.resets[key]; r != nil && r.s == s {
-		return r
-	}
-	if len(b.resets) >= maxRoams {
-		w.inc(RoamsDropped)
-		return nil
-	}
-	r := &pathReset{s: s, v6: key.v6}
-	if other := b.resets[peerFamily{key.peer, !key.v6}]; other != nil && other.s == s {
-		r.hellosMs = other.hellosMs
-	} else {
-		r.hellosMs = new(int64)
-	}
-	b.resets[key] = r
-	return r
-}
-
-// resetNow resets a peer that has roamed. Its address of the other family has probably changed, too.
-func (w *worker) resetNow(b *roamBook, s *session, at *path) {
-	if r := w.resetOf(b, s, at); r != nil {
-		r.on, r.bothFamilies = nil, true
-		w.beginReset(r, at)
+func (r *resetter) abandon(a *deviceReset) {
+	a.Abandon(&a.s.reach)
+	if a.s.handedTo() != 0 {
+		r.w.root.reportOwed(a.s, r.w.now)
 	}
 }
 
-// knock resets a peer in both families, on a path that may be new to both sides. The peer learns the path, and drops all that are dead.
-// Unlike a redirect, this has no limit at the client.
-func (w *worker) knock(b *roamBook, s *session, at *path) {
-	r := w.resetOf(b, s, at)
-	if r == nil {
+func (r *resetter) describe(s *session, at *path) reset.Path {
+	w := r.w
+	return reset.Path{
+		ProvedMs:    at.proved.Load(),
+		HasAnswered: at.echoID.Load() == 0 && at.earlierID.Load() == 0, // both of the last two HELLOs
+		HasPeers:    s.hasPartners(),
+		MayBeClosed: w.now-at.heard.Load() > reset.RetryAfter && w.root.isClosedFor(at),
+	}
+}
+
+// do carries out a step.
+func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
+	w, s := r.w, a.s
+	switch step {
+	case reset.Wait: // for an answer
+	case reset.Ask:
+		w.echoAsRelayed(s, at)
+	case reset.AskAgain:
+		w.echoAsRelayed(s, at)
+		w.askPastRelay(s, at)
+	case reset.Send:
+		w.inc(PathResets)
+		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason(), WasSent: true})
+		r.sendHellos(s, at, a.Families())
+	case reset.SendAgain:
+		r.sendHellos(s, at, a.Families())
+	case reset.GiveUp:
+		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason()})
+		at.missed.Store(max(at.missed.Load(), doubtAfter))
+		r.abortStalled(at)
+	case reset.Finish: // the last HELLOs were a second ago, so all clients answer an ECHO again
+		w.allowIntroductions(s)
+	}
+}
+
+// sendHellos resets the family of the path, or both. A client resets the family of the reported address, and ignores an address of another
+// scope than the root's. So the first HELLOs report an address of a root in each family. These have port 0: if the last HELLO is lost, the
+// client may pass the address on, and no peer can send to it.
+func (r *resetter) sendHellos(s *session, at *path, families reset.Families) {
+	w := r.w
+	v6 := !at.addr.Addr().Is4() && !at.tcp // through TCP, clients send only to IPv4 endpoints
+	if own, ok := w.root.ownEndpoint(at, v6); ok {
+		w.challengeWithReport(s, at, netip.AddrPortFrom(own.Addr(), 0))
+	}
+	if other, ok := w.root.anyRootAddress(at, !v6); ok && families == reset.Both {
+		w.challengeWithReport(s, at, netip.AddrPortFrom(other, 0))
+	}
+	w.challengeWithHello(s, at)
+}
+
+// abortStalled ends a TCP connection on which a client has answered no ECHO. After an outage, TCP may wait as long again before it
+// repeats what was lost, but the client opens a new connection at once. During the outage the client would miss the abort.
+func (r *resetter) abortStalled(at *path) {
+	if !at.tcp || r.w.around.stepsBack {
 		return
 	}
-	s.called.set(w.now)
-	r.on, r.bothFamilies = s.adopt(at, w.now), true
-	w.beginReset(r, r.on)
+	if tcp, ok := r.w.root.tcp.(interface{ Abort(client netip.AddrPort) }); ok {
+		tcp.Abort(at.addr)
+	}
 }
 
-// knockIfAnswered knocks when the peer has answered an ECHO that revives nothing. A member that can send but not receive would otherwise
-// bring the peer back to a dead path.
-func (w *worker) knockIfAnswered(b *roamBook, s *session, at *path) {
-	r := w.resetOf(b, s, at)
-	if r == nil {
+// visit repeats a reset that is owed, as soon as the device is heard again.
+func (r *resetter) visit(s *session) {
+	w := r.w
+	if s.reach.Owed(w.now) == 0 || r.attempts[s] != nil {
 		return
 	}
-	r.on, r.bothFamilies = at, true
-	w.beginAsking(r, at)
+	if at := s.workingPath(w.now); at != nil && w.now-at.heard.Load() <= visitEvery {
+		w.root.reportSign(s.reach.Owed(w.now).First(), s, nil)
+	}
 }
 
-func (w *worker) beginAsking(r *pathReset, at *path) {
-	r.wantsReset, r.wantsRetest, r.step = false, false, resetAsking
-	r.triesLeft, r.beganMs = resetTries, w.now
-	w.askBeforeReset(r, at)
-}
-
-func (w *worker) askBeforeReset(r *pathReset, at *path) {
-	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
-	w.echoAsRelayed(r.s, at)
+// reportOwed has all that is owed to a device decided again.
+func (r *Root) reportOwed(s *session, now int64) {
+	for why := range s.reach.Owed(now).Each {
+		r.reportSign(why, s, nil)
+	}
 }
 
 // adopt returns the path of the session with the origin of at, which may be the path of a standby. A new one is not confirmed.
@@ -144,107 +343,6 @@ func (s *session) adopt(at *path, now int64) *path {
 		p.earn(maxCredit) // its address has answered on at
 	}
 	return p
-}
-
-// retest resets a peer in both families because of a partner, as soon as the limits allow.
-func (w *worker) retest(b *roamBook, s *session) {
-	at := s.workingPath(w.now)
-	if at == nil || at.tcp {
-		return
-	}
-	if r := w.resetOf(b, s, at); r != nil {
-		r.wantsRetest, r.bothFamilies = true, true
-		w.advanceReset(r)
-	}
-}
-
-// resetSoon resets a peer whose partner has roamed, as soon as the limits allow.
-func (w *worker) resetSoon(b *roamBook, s *session, at *path) {
-	if r := w.resetOf(b, s, at); r != nil {
-		r.wantsReset = true
-		w.advanceReset(r)
-	}
-}
-
-// advanceReset begins or repeats a reset if that is due, and reports whether the entry is no longer needed.
-func (w *worker) advanceReset(r *pathReset) (over bool) {
-	at := cmp.Or(r.on, live(r.s.family(r.v6), w.now))
-	if at == nil || at.tcp && r.on == nil || w.root.fenced.Load() || r.s.leaves(at, w.now) {
-		return true
-	}
-	switch allowed := r.allowed(w.now); {
-	case allowed && !r.wantsReset: // the cause of a retest may be that this member receives nothing
-		w.beginAsking(r, at)
-	case allowed, r.step == resetAsking && at.proved.Load() >= r.beganMs:
-		w.beginReset(r, at)
-	case r.step != resetIdle && w.now-r.sentMs >= resetRetry:
-		w.repeatReset(r, at)
-	}
-	if r.step != resetIdle {
-		return false
-	}
-	wasKnock := r.on != nil // a sweep has many, and they need no pause
-	r.on, r.restsUntilMs = nil, max(r.beganMs+resetPause, w.now+resetRetry)
-	return !r.wanted() && (wasKnock || w.now-r.beganMs >= resetPause)
-}
-
-// repeatReset sends again what got no answer, or ends the step.
-func (w *worker) repeatReset(r *pathReset, at *path) {
-	switch {
-	case r.step == resetAsking && r.triesLeft > 0:
-		w.askBeforeReset(r, at)
-		w.askPastRelay(r.s, at)
-		return
-	case r.step == resetAsking:
-		at.missed.Store(max(at.missed.Load(), doubtAfter))
-		w.abortStalled(at)
-	default:
-		isAnswered := at.echoID.Load() == 0 && at.earlierID.Load() == 0 // both of the last two HELLOs
-		if isAnswered && r.on != nil {
-			r.s.marks.set(markOwedReset, false)
-		}
-		if (!isAnswered || r.mayHaveLostPaths()) && r.triesLeft > 0 && !w.isUnheardWhileClosed(at) {
-			w.sendReset(r, at)
-			return
-		}
-	}
-	r.step = resetIdle
-	// If HELLOs were sent, the last ones were a second ago, so all clients answer an ECHO again. If none were, this costs at most one
-	// introduction for each relayed partner.
-	w.allowIntroductions(r.s)
-}
-
-// isUnheardWhileClosed reports whether the log counts the endpoint of a path as closed, and the peer has not just been heard there.
-// Other members then take the peer, and a HELLO from here would bring it back to the dead path.
-func (w *worker) isUnheardWhileClosed(at *path) bool {
-	return w.now-at.heard.Load() > resetRetry && w.root.isClosedFor(at)
-}
-
-func (w *worker) beginReset(r *pathReset, at *path) {
-	if w.isUnheardWhileClosed(at) {
-		w.beginAsking(r, at)
-		return
-	}
-	r.wantsReset, r.wantsRetest, r.step = false, false, resetSending
-	r.triesLeft, r.beganMs = resetTries, w.now
-	w.inc(PathResets)
-	w.sendReset(r, at)
-}
-
-// sendReset sends the two HELLOs. Clients ignore an address of another scope than the root's, so the first one reports the address of this
-// member. It has port 0: if the second HELLO is lost, the client may pass the address on, and no peer can send to it. The client resets
-// the family of the reported address, so a third HELLO between the two resets the other family.
-func (w *worker) sendReset(r *pathReset, at *path) {
-	r.triesLeft, r.sentMs = r.triesLeft-1, w.now
-	r.wasEarly, *r.hellosMs = w.now-*r.hellosMs < probeGap, w.now
-	v6 := r.v6 && !at.tcp // through TCP, clients send only to IPv4 endpoints
-	if own, ok := w.root.ownEndpoint(at, v6); ok {
-		w.challengeWithReport(r.s, at, netip.AddrPortFrom(own.Addr(), 0))
-	}
-	if other, ok := w.root.anyRootAddress(at, !v6); ok && r.bothFamilies {
-		w.challengeWithReport(r.s, at, netip.AddrPortFrom(other, 0))
-	}
-	w.challengeWithHello(r.s, at)
 }
 
 // anyRootAddress returns an address of a family: of this member, or else of any root in the planet.
@@ -263,3 +361,16 @@ func (r *Root) anyRootAddress(at *path, v6 bool) (netip.Addr, bool) {
 	}
 	return netip.Addr{}, false
 }
+
+// Resets returns the last resets of a device by this member, the latest first. They lack the name of the member.
+func (r *Root) Resets(device vl1.Address) (all []admin.Reset) {
+	const most = 8
+	for _, e := range r.history.Last(device, most) {
+		rule := e.Reason.Rule()
+		all = append(all, admin.Reset{At: r.date(e.Ms).Truncate(time.Millisecond), Reason: rule.Name, Detail: rule.Sign, Sent: e.WasSent})
+	}
+	return all
+}
+
+// ResetReasons returns how many resets this member has sent for each reason.
+func (r *Root) ResetReasons() map[string]uint64 { return r.history.Counts() }

@@ -57,11 +57,16 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 					time.Sleep(500 * time.Millisecond) // the tries are a second apart
 					l.nodes[0].logAsClosed(tc.closedV6)
 				}
-				if !tc.clientIsHeard {
+				var hellos int
+				if tc.clientIsHeard {
+					external, _ := partner.reports()
+					hellos = len(external)
+				} else {
 					time.Sleep(time.Minute)
+					hellos = partner.ignoredHellos()
 				}
-				if hellos, _ := partner.reports(); len(hellos) != tc.want {
-					t.Errorf("the client got %d HELLOs, want %d", len(hellos), tc.want)
+				if hellos != tc.want {
+					t.Errorf("the client got %d HELLOs, want %d", hellos, tc.want)
 				}
 			})
 		})

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -26,7 +27,7 @@ import (
 // Workers only report a new path. The maintenance loop does the rest.
 const (
 	roamQueue    = 4096    // events of each kind that wait for the maintenance loop
-	maxRoams     = 16_384  // peers that roam at a time, and resets at a time
+	maxRoams     = 16_384  // peers that roam at a time
 	roundEvery   = 1_100   // ms between two rounds of a roam; old clients answer one ECHO a second
 	probeFaster  = 300     // the same while a new port waits for the old path, if the client answers every ECHO
 	probeRounds  = 2       // rounds in which the old path gets an ECHO
@@ -48,20 +49,16 @@ type roam struct {
 	announcedIn    int // round in which the peer and its partners were notified; -1: not yet
 }
 
-// roamBook holds the roams and resets in progress. The maintenance loop owns it.
+// roamBook holds the roams in progress. The maintenance loop owns it.
 type roamBook struct {
 	roams  map[roamKey]*roam
-	resets map[peerFamily]*pathReset
+	resets *resetter
 }
 
 // roamKey allows two roams of a peer at a time, because a router may change the ports again just after it got its address.
 type roamKey struct {
 	peerFamily
 	newIP bool
-}
-
-func newRoamBook() *roamBook {
-	return &roamBook{roams: map[roamKey]*roam{}, resets: map[peerFamily]*pathReset{}}
 }
 
 // noticeRoam checks a path that was just confirmed. before is the path of the same family that relays used until now, or nil.
@@ -88,7 +85,16 @@ func (w *worker) noticeRoam(s *session, at, before *path) {
 	select {
 	case w.root.roams <- r:
 	default:
-		w.inc(RoamsDropped)
+		w.skipRoam(&r)
+	}
+}
+
+// skipRoam deals with a roam for which there is no room. The resets end the outage, and relayed packets cause the introductions.
+func (w *worker) skipRoam(r *roam) {
+	w.inc(RoamsDropped)
+	if r.certain {
+		w.root.reportSign(reset.Roamed, r.s, r.at)
+		w.reportToPartners(reset.PeerRoamed, r.s)
 	}
 }
 
@@ -129,7 +135,7 @@ func (w *worker) beginRoam(b *roamBook, r roam) {
 		return // another socket of the peer
 	}
 	if running == nil && len(b.roams) >= maxRoams {
-		w.inc(RoamsDropped)
+		w.skipRoam(&r)
 		return
 	}
 	r.beganMs, r.announcedIn = w.now, -1
@@ -137,16 +143,11 @@ func (w *worker) beginRoam(b *roamBook, r roam) {
 	w.roamRound(b, &r)
 }
 
-// advanceRoams runs the steps of roams and resets that are due.
+// advanceRoams runs the steps of roams that are due.
 func (w *worker) advanceRoams(b *roamBook) {
 	for key, r := range b.roams {
 		if w.now >= r.dueMs && w.roamRound(b, r) {
 			delete(b.roams, key)
-		}
-	}
-	for key, r := range b.resets {
-		if !r.rests(w.now) && w.advanceReset(r) {
-			delete(b.resets, key)
 		}
 	}
 }
@@ -174,7 +175,9 @@ func (w *worker) roamRound(b *roamBook, r *roam) (over bool) {
 	if r.announcedIn < 0 {
 		r.announcedIn = round
 		w.inc(Roams)
-		w.resetNow(b, s, at)
+		w.root.reportSign(reset.Roamed, s, at)
+		b.resets.drain() // before the introductions, or it would suspend the new direct paths
+		w.root.reportToUsers(s, w.now)
 		s.partnersOrNew().roamed(w.now)
 	}
 	since := round - r.announcedIn

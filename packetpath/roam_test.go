@@ -41,6 +41,19 @@ func (c *client) reports() (external, introduced []netip.AddrPort) {
 	return external, introduced
 }
 
+// ignoredHellos reads the packets that wait, answers none, and returns the number of HELLOs among them.
+func (c *client) ignoredHellos() (n int) {
+	c.Helper()
+	silent := *c
+	silent.mute = true
+	for p := silent.next(); p != nil; p = silent.next() {
+		if p.Source() == c.Root.Address && p.Verb() == vl1.VerbHello {
+			n++
+		}
+	}
+	return n
+}
+
 // roam returns the client at another endpoint, which it has just confirmed.
 func (c *client) roam(to string) *client {
 	c.Helper()
@@ -90,8 +103,15 @@ func TestAResetIsRepeatedUntilItIsAnswered(t *testing.T) {
 		a, b := l.partners()
 		a.roam("198.51.100.7:40000")
 		time.Sleep(time.Minute)
-		if external, _ := b.reports(); len(external) != 6 {
-			l.Errorf("a silent partner got %d HELLOs, want three pairs", len(external))
+		if hellos := b.ignoredHellos(); hellos != 6 {
+			l.Errorf("a silent partner got %d HELLOs, want three pairs", hellos)
+		}
+		for range 6 { // it is back, and still has its dead path
+			b.send(b.Packet(vl1.VerbNop))
+			b.reports()
+		}
+		if resets := l.nodes[0].Root.Resets(b.ID.Address); len(resets) != 2 || resets[0].Reason != "peer_roamed" || !resets[0].Sent {
+			l.Errorf("after its return the partner has had the resets %+v, want the first one and one more", resets)
 		}
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -106,9 +107,12 @@ type Root struct {
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
 	requests       chan request       // to the maintenance loop
-	strays         chan struct{}      // the same: a sweep of the clients whose pulse does not come here is due
 	rootEvents     chan rootEvent     // to the maintenance loop
 	rootMessages   chan rootMessage   // to the maintenance loop
+
+	resets  *reset.Queue[resetTarget] // to the maintenance loop
+	hubs    hubs
+	history reset.History
 
 	start     <-chan struct{}                 // see [Options.Start]
 	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
@@ -165,7 +169,7 @@ func New(o Options) *Root {
 	}
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
-	r.rootMessages, r.strays = make(chan rootMessage, rootEventQueue), make(chan struct{}, 1)
+	r.rootMessages, r.resets = make(chan rootMessage, rootEventQueue), reset.NewQueue[resetTarget]()
 	r.around.Store(&surroundings{})
 	r.predictor = newPredictor(o.Prediction)
 	if o.Handoffs != nil && o.Link != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/fsm/table/prefetch"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -42,7 +43,7 @@ type path struct {
 	earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see repeatChallenge)
 	earlierID atomic.Uint64
 	kept      stamp         // last packet of a kind that clients send only on paths that they keep (see keeps)
-	acked     atomic.Uint32 // low bits of the ms of the last answer to a pulse
+	acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive
 	rtt       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
 	credit    atomic.Int32  // bytes that it may get while it is not confirmed (budget.go)
 	confirmed atomic.Bool   // the peer answered an ECHO here
@@ -80,10 +81,9 @@ type session struct {
 	key  vl1.Key
 
 	marks    marks
-	observed stamp         // last report to the proposer
-	pulsed   atomic.Uint32 // low bits of the ms of its last pulse
-	worlds   stamp         // last time that a world was sent
-	greeted  stamp         // its last HELLO that no redirect or knock has caused, here or at its former member (restart.go)
+	reach    reset.Record
+	observed stamp // last report to the proposer
+	worlds   stamp // last time that a world was sent
 
 	clockSampled stamp         // last time that clockOffset was stored
 	clockOffset  atomic.Uint64 // ms, its clock minus that of this member, modulo 2^64; valid with markSlowed (latency.go)
@@ -98,7 +98,6 @@ type session struct {
 	gathers       Bucket
 	introductions Bucket                    // introductions because of packets of this peer
 	awaited       [2]atomic.Int64           // ms, by family: until then this member takes the peer if it proves that it receives
-	called        stamp                     // last redirect or knock from this member
 	told          atomic.Uint32             // low bits of the ms of the last credentials of the root, see Root.GotCredentials
 	spoke         atomic.Int64              // ms, of the last event that started the polling
 	leaving       [2]leaving                // by family
@@ -115,8 +114,8 @@ type session struct {
 
 	mu     sync.Mutex // guards the following fields
 	paths  []*path
-	few    [2]*path // memory of paths while there are no more than two
-	replay replayWindow
+	few    [2]*path      // memory of paths while there are no more than two
+	replay *replayWindow // nil until the first path; apart, because the session fills its size class
 }
 
 // marks are the flags of a session that few packets read. They share a word, because there may be millions of sessions.
@@ -126,28 +125,18 @@ type mark uint32
 
 const (
 	markAssumed    mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	markOwedReset                   // it has not answered the reset of the last sweep
 	markHurried                     // its NAT had closed between two keep-alives, when it was last invited
-	markPulseV6                     // the family of its last pulse
-	markBrisk                       // it has a pulse, and not that of lowBandwidthMode
 	markSlowed                      // it was told a long round trip, while this member stepped back
 	markCorrected                   // it has been told the true one since
-	markWatched                     // a check waits for its next pulse
+	markWatched                     // a check waits for its next keepalive
 	markMeasured4                   // the handoff manager is measuring it in IPv4
 	markMeasured6                   // the same in IPv6
 	markProbed                      // this member probes it for another one
-	markSpared                      // the last sweep has not reset it, because it relayed through this member
 	markUnrecorded                  // the log did not have it at the last check
 	markSentTwice                   // the redirect of its last handoff was repeated
 	markWaits                       // the handoff manager polls it
 	markIsProbe                     // it is not a client: see probeProtocol
-
-	// marksAlsoAt are the members from which this one has taken it without a handoff. It may still have a path to them.
-	marksAlsoAt mark = 0xffff << 16
 )
-
-// markAlsoAt returns the one of marksAlsoAt for a member. Members whose IDs differ by a multiple of 16 share it.
-func markAlsoAt(id table.MemberID) mark { return 1 << (16 + id%16) }
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
 
@@ -250,6 +239,9 @@ func (s *session) prefer(p *path, now int64) {
 func (s *session) learn(from origin, id uint64, now int64) (p *path, evicted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.replay == nil {
+		s.replay = &replayWindow{}
+	}
 	if !from.tcp && s.replay.Seen(id) { // while UDP fails, a client sends the same packet on both
 		return nil, false
 	}

@@ -118,7 +118,8 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 	}
 	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
 	s.standby.Store(sb)
-	left := roamed || s.sincePulse(w.now) > pulseOverdue && s.heardSince(f.v6, w.now-proveFor) == nil
+	isSilentHere := !s.relaysHere(w.now) && s.heardSince(f.v6, w.now-proveFor) == nil
+	left := roamed || isSilentHere
 	if left && w.now > s.awaited[index(f.v6)].Load() && !w.attachedHere(s, f.v6) {
 		s.forget(f.v6) // nothing keeps the paths of an earlier visit open
 		w.revoke(f.peer)

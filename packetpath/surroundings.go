@@ -1,11 +1,13 @@
 package packetpath
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -46,18 +48,31 @@ func (s silence) isLost() bool {
 // surroundings is what this member hears of other members and other roots. It is newer than the log, and needs no quorum. The maintenance
 // loop publishes it, and it never changes afterwards.
 type surroundings struct {
-	roots     []OtherRoot
-	via       origin           // where another root relays; invalid: nowhere
-	viaRoot   vl1.Address      // that root
-	silent    []table.MemberID // up in the log, but not heard
-	lost      []table.MemberID // those that have been silent for long
-	stepsBack bool             // clients should prefer any other way, see takeover.go
-	rescues   bool             // this cluster can move the clients of a dead member, so other roots need not
+	roots         []OtherRoot
+	via           origin           // where another root relays; invalid: nowhere
+	viaRoot       vl1.Address      // that root
+	silent        []table.MemberID // up in the log, but not heard
+	lost          []table.MemberID // those that have been silent for long
+	stepsBack     bool             // clients should prefer any other way, see takeover.go
+	steppedBackMs int64            // when that last began
+	rescues       bool             // this cluster can move the clients of a dead member, so other roots need not
 }
 
 func (a *surroundings) hears(m table.MemberID) bool { return !slices.Contains(a.silent, m) }
 
 func (a *surroundings) hasOtherRoot() bool { return a.via.addr.IsValid() }
+
+// hasFailedMember reports whether a member other than self is lost or down, or has an endpoint of a family that counts as closed.
+func (a *surroundings) hasFailedMember(state *fsm.State, self table.MemberID, v6 bool) bool {
+	for i := range state.Members {
+		m := &state.Members[i]
+		isClosed := func(ep netip.AddrPort) bool { return ep.Addr().Is4() != v6 && !answers(state, m, ep) }
+		if m.ID != self && (m.Status == fsm.StatusDown || slices.ContainsFunc(m.Endpoints, isClosed)) {
+			return true
+		}
+	}
+	return len(a.lost) > 0
+}
 
 func (a *surroundings) equal(b *surroundings) bool {
 	sameMembers := slices.Equal(a.silent, b.silent) && slices.Equal(a.lost, b.lost)
@@ -72,10 +87,12 @@ type lookout struct {
 	next        surroundings
 }
 
-// lookAround publishes the surroundings, and returns which clients should test their paths because these have changed.
-func (w *worker) lookAround(l *lookout, hasClients bool) (due sweepKind) {
+// lookAround publishes the surroundings, and asks for the sweeps that their changes need.
+func (w *worker) lookAround(l *lookout, hasClients bool) {
 	r, next := w.root, &l.next
-	due = w.watchRoots(&l.roots, hasClients)
+	if due := w.watchRoots(&l.roots, hasClients); due != sweepNone {
+		r.resets.AddSweep(sweepReasons[due])
+	}
 	*next = surroundings{roots: next.roots[:0], silent: next.silent[:0], lost: next.lost[:0]}
 	for _, o := range l.roots.all {
 		next.roots = append(next.roots, o.OtherRoot)
@@ -85,9 +102,14 @@ func (w *worker) lookAround(l *lookout, hasClients bool) (due sweepKind) {
 	}
 	inMinority := w.listenToMembers(l)
 	next.stepsBack = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil
+	next.steppedBackMs = w.around.steppedBackMs
+	if next.stepsBack && !w.around.stepsBack {
+		next.steppedBackMs = w.now
+	}
 	next.rescues = !next.stepsBack && canRescue(r.view.State(), next)
-	if w.hasReturned(l) || w.around.stepsBack && !next.stepsBack {
-		due = sweepAll
+	relaysAgain := w.around.stepsBack && !next.stepsBack
+	if w.hasReturned(l) || relaysAgain {
+		r.resets.AddSweep(reset.MemberBack)
 	}
 
 	if !next.equal(w.around) {
@@ -99,7 +121,6 @@ func (w *worker) lookAround(l *lookout, hasClients bool) (due sweepKind) {
 		w.around = &published
 		r.around.Store(&published)
 	}
-	return due
 }
 
 // canRescue reports whether the log could declare a dead member down now, and the others would take its clients. If two members are

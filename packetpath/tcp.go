@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -78,9 +79,9 @@ func (w *worker) noticeConnection(s *session, at, before *path) {
 	if !at.tcp && !usedTCP || !w.testsPaths() || !w.isClient(s) {
 		return
 	}
-	w.request(request{kind: kindKnock, s: s, at: at})
+	w.root.reportSign(reset.TCPChanged, s, at)
 	if before != nil && !usedTCP {
-		w.retestPartners(s)
+		w.reportToPartners(reset.PeerOnTCP, s)
 	}
 }
 

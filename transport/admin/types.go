@@ -161,6 +161,17 @@ type Peer struct {
 	CloneSources []netip.Addr `json:"clone_sources,omitempty"`
 	// NAT is nil until the peer has sent to another one through the root.
 	NAT *NAT `json:"nat,omitempty"`
+	// Resets are the last ones, the latest first. Only the answer for a single peer has them.
+	Resets []Reset `json:"resets,omitempty"`
+}
+
+// Reset is a moment at which a member made a device test its paths, or tried to.
+type Reset struct {
+	At     time.Time `json:"at"`
+	Member string    `json:"member"`
+	Reason string    `json:"reason"` // as in the metric rootd_reset_reasons_total
+	Detail string    `json:"detail"`
+	Sent   bool      `json:"sent"` // false: the device answered none of the ECHOs before the reset
 }
 
 // States of a peer.

@@ -199,6 +199,13 @@ func memberMetrics() metrics {
 	backup("backups_removed_total", counter, "Old backups removed by this member.", func(s *agent.Status) float64 { return float64(s.Removed) })
 	backup("backup_bytes", gauge, "Size of this member's last backup.", func(s *agent.Status) float64 { return float64(s.Bytes) })
 	backup("backup_duration_seconds", gauge, "Duration of this member's last backup, including verification.", func(s *agent.Status) float64 { return s.Took.Seconds() })
+	add("reset_reasons_total", counter, "Devices made to test their paths, by the reason that began the reset.", []string{"reason"},
+		func(m *member) (all []sample) {
+			for reason, n := range m.root.ResetReasons() {
+				all = append(all, value(reason, n))
+			}
+			return all
+		})
 	add("table_bytes", gauge, "Memory of the device table.", nil, func(m *member) []sample {
 		return one(float64(m.cluster.View().State().Table().Stats().Bytes))
 	})

@@ -33,6 +33,7 @@ type session struct {
 	Planet   uint64        `json:"planet"`
 	Paths    []sessionPath `json:"paths"` // confirmed ones first, then the last heard first
 	NAT      *admin.NAT    `json:"nat,omitempty"`
+	Resets   []admin.Reset `json:"resets,omitempty"` // only if a single peer was asked for
 }
 
 type sessionPath struct {
@@ -98,6 +99,9 @@ func (m *member) handleSessions(_ context.Context, _ pki.Peer, peers []vl1.Addre
 		if s.NAT != nil && len(peers) > 1 {
 			s.NAT.Predictions = nil // they would not fit into the answer for a list
 		}
+		if len(peers) == 1 {
+			s.Resets = m.root.Resets(peer)
+		}
 		found[peer] = s
 	}
 	return found, nil
@@ -108,8 +112,9 @@ type peerDescriber struct {
 	m     *member
 	state *fsm.State
 	// remote has the sessions of the current batch at the other members that answered.
-	remote map[table.MemberID]map[vl1.Address]session
-	silent map[table.MemberID]bool // members that are not asked again, so that a long list waits for them only once
+	remote     map[table.MemberID]map[vl1.Address]session
+	withResets bool                    // a member searches its whole history for them
+	silent     map[table.MemberID]bool // members that are not asked again, so that a long list waits for them only once
 }
 
 func (m *member) newPeerDescriber(state *fsm.State) *peerDescriber {
@@ -119,6 +124,7 @@ func (m *member) newPeerDescriber(state *fsm.State) *peerDescriber {
 // describe returns the peers of the records, in the same order.
 func (d *peerDescriber) describe(ctx context.Context, records ...table.Record) []admin.Peer {
 	peers := make([]admin.Peer, 0, len(records))
+	d.withResets = len(records) == 1
 	for batch := range slices.Chunk(records, sessionsAtOnce) {
 		d.askMembers(ctx, batch)
 		for i := range batch {
@@ -180,6 +186,9 @@ func (d *peerDescriber) peer(r *table.Record) admin.Peer {
 	var seen observations
 	if s, ok := d.m.session(r.Address); ok {
 		p.Session, p.Confirmed = true, s.confirmed()
+		if d.withResets {
+			s.Resets = d.m.root.Resets(r.Address)
+		}
 		d.addSession(&p, r, d.m.cluster.ID(), &s)
 		seen.add(&s)
 		seen.answersHere = s.answers()
@@ -199,6 +208,7 @@ func (d *peerDescriber) peer(r *table.Record) admin.Peer {
 	p.State = seen.state()
 	d.addLoggedPaths(&p, r)
 	slices.SortStableFunc(p.Paths, func(a, b admin.Path) int { return cmp.Compare(d.rank(&a), d.rank(&b)) })
+	slices.SortStableFunc(p.Resets, func(a, b admin.Reset) int { return b.At.Compare(a.At) })
 	p.CloneSources = d.m.networks.CloneSources(p.Address)
 	p.OnPlanet = d.state.Planet != nil && p.Planet == d.state.Planet.World.Timestamp
 	return p
@@ -251,6 +261,12 @@ func (d *peerDescriber) addSession(p *admin.Peer, r *table.Record, at table.Memb
 	name, epoch := c.Name(), c.Epoch()
 	if m, ok := d.state.Member(at); ok && at != c.ID() {
 		name, epoch = m.Name, m.Epoch
+	}
+	if d.withResets {
+		for _, reset := range s.Resets {
+			reset.Member = name
+			p.Resets = append(p.Resets, reset)
+		}
 	}
 	for _, path := range s.Paths {
 		id, attached := d.state.Attached(r, path.Endpoint.Addr().Is6())

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
@@ -36,10 +37,10 @@ func (tr *trial) tellStory(o *homes.HomeOptions) *story {
 	s := &story{tr: tr, device: o.Client.Identity.Address, views: make([]string, len(tr.servers))}
 	o.Trace, o.Notice = s.packet, s.notice
 	for _, server := range tr.servers {
-		server.host.logs.also = func(line []byte) {
+		server.host.logs.tee(func(line []byte) {
 			_, message, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" msg="))
 			tr.printf("  %s logs %s", server.Name, message)
-		}
+		})
 	}
 	return s
 }
@@ -162,6 +163,10 @@ func (s *story) viewOf(l *incarnation) string {
 	}
 	if record.Handoff.Target != 0 {
 		fmt.Fprintf(&text, " on its way to %s,", state.MemberName(record.Handoff.Target))
+	}
+	if resets := l.root.Resets(s.device); len(resets) > 0 {
+		last := resets[0]
+		fmt.Fprintf(&text, " has last wanted a reset at %s for %s,", last.At.Format(faults.ClockFormat), last.Reason)
 	}
 	session, _ := l.root.Peer(s.device)
 	if len(session.Paths) == 0 {

@@ -84,7 +84,7 @@ func peerList(ctx context.Context, e *env, f admin.PeerFilter) error {
 func newPeerShow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "show ADDRESS",
-		Short:             "Show one device: identity, paths, planet",
+		Short:             "Show one device: identity, paths, planet, last resets",
 		Example:           "  rootctl device show 8056c2e21c\n  rootctl device show 8056c2e21c -o json",
 		RunE:              func(cmd *cobra.Command, args []string) error { return peerShow(cmd.Context(), e, args[0]) },
 		ValidArgsFunction: complete(e.peerAddresses),
@@ -123,6 +123,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			"state", withClones(stateWord(p), p.CloneSources),
 			"NAT", natText(p.NAT),
 		)
+		defer e.printResets(p.Resets)
 		defer e.printPredictions(p.NAT)
 		var clones cloneNotes
 		clones.add(p.Address, p.CloneSources)
@@ -165,6 +166,16 @@ func (e *env) printPredictions(n *admin.NAT) {
 	e.printf("\n")
 	for p, row := range rows(e, n.Predictions, "PEER", "OUTCOME", "DETAIL") {
 		row(p.Partner.String(), p.Outcome, p.Text())
+	}
+}
+
+func (e *env) printResets(resets []admin.Reset) {
+	if len(resets) == 0 {
+		return
+	}
+	e.printf("\n")
+	for r, row := range rows(e, resets, "RESET", "MEMBER", "SENT", "REASON", "DETAIL") {
+		row(ago(e.now(), r.At), r.Member, yesNo(r.Sent), r.Reason, r.Detail)
 	}
 }
 

@@ -20,8 +20,6 @@ import (
 type faultDealer struct {
 	*office
 	rnd *rand.Rand
-
-	hasRestartedGateway bool // since the users last reached the internet
 }
 
 // last lets a fault last for a random time, which is often enough for a switch.
@@ -70,7 +68,6 @@ func (d *faultDealer) restartGateways() {
 		d.last()
 		c.start(d.planet)
 		c.until("%s listnetworks | grep ' OK '", c.cli())
-		d.hasRestartedGateway = true
 	}
 }
 
@@ -149,16 +146,12 @@ func (d *faultDealer) deal() string {
 	return f.kind
 }
 
-// awaitUsers waits until a command succeeds on both users. It accepts only the failure of [TestGatewayRestartStrandsUsers].
+// awaitUsers waits until a command succeeds on both users.
 func (d *faultDealer) awaitUsers(reach string) {
 	d.Helper()
 	for _, user := range []*container{d.laptop, d.tablet} {
-		if d.hasRestartedGateway && d.isStranded(user, reach, d.pi1, d.pi2) {
-			d.Logf("figure: known failure %s", strandsUsers)
-		}
 		user.until("%s", reach)
 	}
-	d.hasRestartedGateway = false
 }
 
 // logDevicesIfFailed shows the state of the devices. It is deferred, because their processes end before a cleanup runs.

@@ -1,0 +1,62 @@
+package packetpath_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// reasons returns why the client's member has reset it, the latest reason first.
+func (c *client) reasons() (all []string) {
+	for _, r := range slices.DeleteFunc(c.at.Root.Resets(c.ID.Address), func(r admin.Reset) bool { return !r.Sent }) {
+		all = append(all, r.Reason)
+	}
+	return all
+}
+
+// No member has seen the hub and its users talk to each other, as after a restart of all members.
+func TestUsersOfAHubAreFoundInTheLog(t *testing.T) {
+	for _, c := range []struct {
+		name, level string
+		set         network.Fields
+		device      network.Device
+		near, far   []string // the reasons for the users at the hub's member, and at the other one
+	}{
+		{name: "a laptop", level: "7"},
+		{"a bridge", "7", network.DeviceBridge, network.Device{Bridge: true}, []string{"hub_changed"}, []string{"hub_changed"}},
+		{"a watched server", "7", network.DeviceWatch, network.Device{WatchSeconds: 300}, []string{"hub_changed"}, []string{"hub_changed"}},
+		{"before the finalization", "6", network.DeviceBridge, network.Device{Bridge: true}, []string{"hub_changed"}, []string{"passed_on"}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inCluster(t, 2, nil, func(l *lab) {
+				l.rescue(nil) // publishes a planet
+				l.Apply(&fsm.Set{Key: "feature_level", Value: c.level})
+				l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+				hub, stranger := l.clientAt(0, 1, "192.0.2.7:40000").attach(), l.clientAt(0, 2, "192.0.2.8:40000").attach()
+				near, far := l.clientAt(0, 3, "192.0.2.9:40000").attach(), l.clientAt(1, 4, "192.0.2.10:40000").attach()
+				l.Apply(authorize(near.ID.Address, true))
+				l.Apply(authorize(far.ID.Address, true))
+				device := c.device
+				device.Network, device.Address, device.Authorized = lan, hub.ID.Address, true
+				l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: c.set | network.DeviceAuthorized, To: device}}})
+
+				hub.roam("198.51.100.7:40000")
+				var answering sync.WaitGroup
+				for _, user := range []*client{near, far, stranger} {
+					answering.Go(func() { user.reports() })
+				}
+				answering.Wait()
+				time.Sleep(10 * time.Second)
+				if !slices.Equal(near.reasons(), c.near) || !slices.Equal(far.reasons(), c.far) || len(stranger.reasons()) > 0 {
+					t.Errorf("the users were reset for %v and %v, want %v and %v; a device outside the network for %v",
+						near.reasons(), far.reasons(), c.near, c.far, stranger.reasons())
+				}
+			})
+		})
+	}
+}
