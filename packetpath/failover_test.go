@@ -509,7 +509,7 @@ func TestPeersAreRescuedAfterARestore(t *testing.T) {
 		other := l.rescuers()
 		c := l.clientAt(2, 1, "[fd00:2::7]:40000").attach()
 		l.restore(0)
-		if p, from := c.relayed(other, time.Second); c.push(p) != l.nodes[0].V6 || from != l.nodes[0].V4 && from != l.nodes[0].V6 {
+		if p, from := c.relayed(other, time.Second); c.push(p) != l.nodes[0].V6 || (from != l.nodes[0].V4 && from != l.nodes[0].V6) {
 			t.Errorf("redirected by %v", from)
 		}
 		c.at = l.nodes[0]

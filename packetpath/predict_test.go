@@ -91,7 +91,7 @@ func (s *stubborn) contact(r vl1.Rendezvous) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case r.Peer == s.Root.Address:
+	case r.Peer == s.Root.Address: // only introductions to peers count
 	case r.Endpoint.Addr() == s.rootAddr().Addr():
 		return // it has one socket
 	default:

@@ -40,7 +40,7 @@ type presenceSigns struct {
 func absentOthers(state *fsm.State, self table.MemberID, now time.Time) (anyJoins, anyIsDown bool) {
 	for i := range state.Members {
 		switch m := &state.Members[i]; {
-		case m.ID == self:
+		case m.ID == self: // only the others count
 		case m.Status == fsm.StatusJoining && now.Sub(time.UnixMilli(m.Joined)) < startExpectedFor:
 			anyJoins = true
 		case m.Status == fsm.StatusJoining, m.Status == fsm.StatusDown:

@@ -55,7 +55,7 @@ func (d *Device) noteRevoked(before *Device) {
 
 // noteLastTags records the tags that have ended with the access of a device. It must run after the grants are settled.
 func (d *Device) noteLastTags(before *Device) {
-	if d.Authorized == before.Authorized || d.Ended == nil && len(before.Grants) == 0 {
+	if d.Authorized == before.Authorized || (d.Ended == nil && len(before.Grants) == 0) {
 		return
 	}
 	ended := d.copyOfEnded()

@@ -254,7 +254,7 @@ func (p *pilot) decide(state *fsm.State, s *autopilot.State, now time.Time) auto
 	healthy := slices.ContainsFunc(voters, func(x *autopilot.ServerState) bool { return !isUnwanted(state, x) && x.Health.Healthy })
 	for _, x := range voters {
 		isSurplus := excess > 0 && (goal == nil || !slices.Contains(best, fsm.ServerMember(string(x.Server.ID)))) // else the leader is
-		if x.State != autopilot.RaftLeader && (isSurplus || isUnwanted(state, x) && healthy) {
+		if x.State != autopilot.RaftLeader && (isSurplus || (isUnwanted(state, x) && healthy)) {
 			c.Demotions = append(c.Demotions, x.Server.ID)
 			excess--
 		}

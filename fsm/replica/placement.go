@@ -261,7 +261,7 @@ func (s topology) stepTowards(goal, present placement) placement {
 			voters[i] = in
 			slices.Sort(voters)
 			switch {
-			case !isForced && !s.isAsSafe(voters, present.voters):
+			case !isForced && !s.isAsSafe(voters, present.voters): // it would survive less
 			case out != present.leader:
 				withLeader = append(withLeader, placement{present.leader, voters})
 			default:

@@ -99,7 +99,7 @@ func (p *placer) advance(t topology, present placement, now time.Time) bool {
 	}
 	goal, isStuck := p.goal.Load(), now.Sub(p.since) > 2*placeAfter
 	switch {
-	case isStuck || p.target.equal(present) || !t.allows(p.target.placement):
+	case isStuck || p.target.equal(present) || !t.allows(p.target.placement): // no step towards the target is possible or needed
 	case goal != nil && !goal.equal(present):
 		if t.allows(goal.placement) {
 			return true

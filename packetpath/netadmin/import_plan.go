@@ -118,7 +118,7 @@ func (e *edit) setNoteAndWatch(old *network.Device) {
 // address, because the block of that person would then miss the device.
 func (p *tableImport) setOwner(e *edit, old *network.Device) {
 	switch owner, differs := cellValue(e.row.Owner, old.Owner); {
-	case !differs || admin.IsSameOwner(old.Owner, owner):
+	case !differs || admin.IsSameOwner(old.Owner, owner): // the owner stays
 	case isPlainName(owner) && strings.Contains(old.Owner, "@"):
 		p.keptOwners = append(p.keptOwners, e.row)
 	default:

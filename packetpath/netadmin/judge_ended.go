@@ -194,12 +194,12 @@ func (r *review) tellLiftedBlocks() guard.Finding {
 	var readmitted, ofBlocked, forgotten, givenAway, endless []*network.Device
 	for _, d := range r.devices {
 		switch {
-		case d.was == nil || !d.was.ShutOut():
+		case d.was == nil || !d.was.ShutOut(): // it was not blocked
 		case d.is == nil && d.was.Barred() && !r.namesDevices():
 			forgotten = append(forgotten, d.was)
 		case d.isUnblockedForNewOwner():
 			givenAway = append(givenAway, d.is)
-		case !d.admits():
+		case !d.admits(): // it stays out
 		case r.hasBlockedOwner(d.is):
 			ofBlocked = append(ofBlocked, d.is)
 		case !r.namesDevices():

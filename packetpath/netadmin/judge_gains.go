@@ -191,7 +191,7 @@ func gatewaysTo(set *network.Set, n *network.Network, d *network.Device, target 
 	}
 	for i := range n.GatewayRoutes {
 		switch route := &n.GatewayRoutes[i]; {
-		case route.Target != target || route.HasGateway(d.Address):
+		case route.Target != target || route.HasGateway(d.Address): // the device does not use this route
 		case reach.MeansAny(n, route.For, d):
 			return route.Gateways()
 		case len(route.For) == 0 && gateways == nil:

@@ -70,7 +70,7 @@ func (r *review) keepNamesWithTheirDevices() guard.Finding {
 		}
 		other := cmp.Or(r.holderInRecords(c, d), r.holderInWords(c, d))
 		switch {
-		case other == nil:
+		case other == nil: // the name is free
 		case r.isByOperator():
 			why := fmt.Sprintf("the policy, a route or a DNS record has the name %s, which means %s", d.is.Name, other.Label())
 			return refuse(why, "choose another name, or first block or forget that device; for several devices, use a tag")

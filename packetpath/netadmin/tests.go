@@ -77,10 +77,10 @@ func (c *changedNetwork) mayAffectTests(before, after *network.Set) bool {
 	for _, d := range c.devices {
 		for _, version := range []*network.Device{d.was, d.is} {
 			switch {
-			case version == nil:
+			case version == nil: // the device is new, or gone
 			case isSingledOut(version):
 				return true
-			case d.keepsWhatRulesSee():
+			case d.keepsWhatRulesSee(): // no test can have another result
 			case c.n.Policy == "" || !isOneOfMany(version):
 				return true
 			}

@@ -103,7 +103,7 @@ func (c *client) next() (vl1.Packet, netip.AddrPort) {
 		switch {
 		case err != nil:
 			c.Fatal(err)
-		case p == nil:
+		case p == nil: // nothing for the test to see
 		case p.Source() == c.Root.Address && p.Verb() == vl1.VerbRendezvous:
 			c.unwanted++
 		default:

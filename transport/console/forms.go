@@ -52,6 +52,7 @@ func fieldOf(err error, form url.Values) (field string) {
 		value := strings.ToLower(strings.TrimSpace(form.Get(name)))
 		switch {
 		case slices.Contains([]string{"do", reviewField, planField, "revision", "network", "device"}, name), value == "on":
+			// no message is about these
 		case strings.Contains(message, "invalid "+name):
 			return name
 		case len(value) > longest && strings.Contains(message, value):

@@ -181,7 +181,7 @@ func (h *history) judge(s *step, before, now *observation) error {
 func judgeRecord(s *step, before, now *observation) error {
 	isFromEarlier := s.way == guard.Restore || s.way == guard.File
 	switch {
-	case before.www == now.www || isFromEarlier:
+	case before.www == now.www || isFromEarlier: // the record stays, or its author has written it
 	case now.isIn(before.www) && !s.tells("now leads to", now.www.String()):
 		return fmt.Errorf("the record has left %s for %s, and nobody was told", before.www, now.www)
 	case now.www != 0 && (s.way == guard.Invitation || s.way == guard.SignIn) && before.set.DeviceOrEmpty(before.n.ID, now.www).Name == "":

@@ -445,7 +445,7 @@ func (h *history) dueEnds() (changes network.DeviceChanges) {
 	now := time.Now().UnixMilli()
 	for d := range h.state().Networks.Devices(h.id) {
 		switch end := d.NextEnd(); {
-		case end == 0 || end > now:
+		case end == 0 || end > now: // nothing has ended yet
 		case len(d.Grants) > 0:
 			changes = append(changes, network.DeviceChange{Set: network.DeviceGrants, To: *d.At(now)})
 		default:

@@ -157,7 +157,7 @@ func noteOtherNames(ctx context.Context, e *env, count int, adoptionAt func(int)
 		case a.State == "adopted" && names[a.ID] != "" && names[a.ID] != a.Name:
 			a.Warnings = append(a.Warnings, fmt.Sprintf("it is called %s, because %s could mean another network", names[a.ID], a.Name))
 			a.Name = names[a.ID]
-		case a.State != "would be adopted" || a.Name == "":
+		case a.State != "would be adopted" || a.Name == "": // no name is about to be taken
 		case taken[strings.ToLower(a.Name)]:
 			a.Warnings = append(a.Warnings, "another network is called "+a.Name+", so this one would get the end of its ID appended")
 		default:

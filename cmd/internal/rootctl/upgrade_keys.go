@@ -154,7 +154,7 @@ func newUpgradeTrust(e *env) *cobra.Command {
 				}
 			}
 			switch {
-			case err != nil:
+			case err != nil: // returned below
 			case recoveryKey != "":
 				err = e.syncWithRecoveryKey(cmd.Context(), recoveryKey, d, !changes)
 			case changes:

@@ -64,7 +64,7 @@ func WithoutGain(was, is *network.Device, widens WidensFunc) *network.Device {
 	for _, t := range was.Tags {
 		ended := WithValueOf(was, is, t.ID)
 		switch {
-		case !widens(was, ended):
+		case !widens(was, ended): // the end gives no access
 		case widens(ended, was):
 			is = withoutTag(is, t.ID)
 		default:

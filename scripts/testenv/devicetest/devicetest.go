@@ -124,7 +124,7 @@ func Open(p vl1.Packet, key *vl1.Key) (vl1.Packet, error) {
 // client does, it adds its planet if that is newer than the one in the HELLO.
 func (d *Device) Answer(p vl1.Packet, from netip.AddrPort) (vl1.Packet, error) {
 	switch {
-	case p.Source() != d.Root.Address:
+	case p.Source() != d.Root.Address: // only the root gets answers
 	case p.Verb() == vl1.VerbEcho:
 		return d.Seal(vl1.AppendOKEcho(d.Packet(vl1.VerbOK), p.ID(), p.Payload())), nil
 	case p.Verb() == vl1.VerbHello:

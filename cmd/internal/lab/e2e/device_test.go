@@ -85,7 +85,7 @@ func (d *device) listen() {
 		}
 		p, _ := d.Hear(buf[:n], d.rootEndpoint(), d.write)
 		switch {
-		case p == nil:
+		case p == nil: // nothing for the test to see
 		case p.Source() != d.Root.Address:
 			offer(d.peers, p)
 		case p.Verb() == vl1.VerbWhois: // assume that it asks for the root's identity
