@@ -57,6 +57,7 @@ type Copy struct {
 	History   string
 	State     *fsm.State // nil: the place could not be read
 	Problem   string     // why the place may have a later state than this one
+	TooNew    bool       // the problem is that a later version has written it
 
 	// Parent is the history that this one has left, and LeftAt the moment at which it did. Both may be zero.
 	Parent string

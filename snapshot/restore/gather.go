@@ -82,14 +82,14 @@ func (g *gathering) plan(ctx context.Context) (*Plan, error) {
 	g.rosters = append(g.rosters, roster{Roster: unnamed})
 	g.askMembers(ctx)
 	plan := Decide(e)
-	if plan.Refusal == nil && g.readStates(ctx, plan.Taken) { // a state can be large, and changes no refusal
+	if plan.Refusal == nil && g.readStates(ctx, plan.Taken) { // last, because a state can be large
 		plan = Decide(e)
 	}
 	return plan, ctx.Err()
 }
 
-// readStates reads the state of one member of each epoch that the restore ends, and reports whether it got any. The plan names the
-// members that are ahead of all states that were read.
+// readStates reads the state of one member of each epoch that the restore ends, and reports whether the evidence has changed.
+// The plan names the members that are ahead of all states that were read.
 func (g *gathering) readStates(ctx context.Context, taken *Copy) bool {
 	e := &g.evidence
 	if g.Sources == nil {
@@ -106,7 +106,12 @@ func (g *gathering) readStates(ctx context.Context, taken *Copy) bool {
 		if read[m.Epoch] {
 			continue
 		}
-		if state, err := cluster.AskState(ctx, g.Dial, m.Address, g.secrets.Identity); err == nil {
+		state, err := cluster.AskState(ctx, g.Dial, m.Address, g.secrets.Identity)
+		if errors.Is(err, fsm.ErrTooNew) {
+			e.Copies = append(e.Copies, Copy{Where: "member " + m.Name, Problem: err.Error(), TooNew: true})
+			return true
+		}
+		if err == nil {
 			read[m.Epoch] = true
 			g.Sources.AddState(e, "member "+m.Name, state)
 		}

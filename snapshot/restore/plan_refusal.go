@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
@@ -24,7 +25,19 @@ func (e *Evidence) refusal(p *Plan) error {
 	case e.Unattended:
 		return e.refuseUnattended(p)
 	}
-	return cmp.Or(e.refuseOtherEpoch(p.Taken), e.refuseRunning(), e.refuseMemberAhead(p.Taken), e.refuseLaterCopy(p))
+	return cmp.Or(e.refuseOtherEpoch(p.Taken), e.refuseRunning(), e.refuseMemberAhead(p.Taken), e.refuseTooNew(), e.refuseLaterCopy(p))
+}
+
+// refuseTooNew refuses to go on without a copy that a later rootctl could read. That copy may have ended an access.
+func (e *Evidence) refuseTooNew() error {
+	i := slices.IndexFunc(e.Copies, func(c Copy) bool { return c.TooNew })
+	if i < 0 {
+		return nil
+	}
+	return &datadir.Error{
+		Path: e.Copies[i].Where, Err: fsm.ErrTooNew, Why: "may have later changes that this rootctl cannot read: " + e.Copies[i].Problem,
+		Fix: "use the rootctl of the version that the cluster has run; --force goes on without that copy",
+	}
 }
 
 func refuseVotersDown(members []Other) error {

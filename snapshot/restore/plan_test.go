@@ -181,6 +181,10 @@ func TestDecide(t *testing.T) {
 			Evidence: restore.Evidence{Way: empty, Source: old, Copies: copies{away}},
 			want:     outcome{Takes: "old", Unknown: words{"bucket may have later changes: no route"}},
 		},
+		"a store that a later version has written": {
+			Evidence: restore.Evidence{Way: empty, Source: old, Copies: copies{{Where: "bucket", Problem: "format 9", TooNew: true}}},
+			refusal:  fsm.ErrTooNew, says: "that this rootctl cannot read: format 9",
+		},
 		"a history that was given up does not count": {
 			Evidence: restore.Evidence{Way: empty, Source: old, Copies: copies{otherWay.copyAt("trial", func(c *restore.Copy) { c.Ended = true })}},
 			want:     outcome{Takes: "old"},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -164,6 +165,7 @@ func (r *Restore) add(e *restore.Evidence, latest *backup.Copy, where, arguments
 	c.Ended = latest.Ended && latest.History != e.Source.History
 	if latest.Err != nil && !c.Ended {
 		c.Problem = latest.Err.Error()
+		c.TooNew = errors.Is(latest.Err, snapshot.ErrTooNew) || errors.Is(latest.Err, fsm.ErrTooNew)
 	}
 	if m := latest.Moment; m != nil {
 		// Anybody who can write to a store can add a backup without a signature.
