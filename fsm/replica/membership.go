@@ -137,14 +137,17 @@ func (m *Membership) prefer(ctx context.Context) {
 		return
 	}
 	m.asked = time.Now()
-	if goal := m.pilot.placer.goal.Load(); goal != nil && !m.pilot.placer.wants(m.opts.Replica.opts.ID) {
-		m.record(ctx, "hand over the leadership and the vote of member", m.opts.Replica.opts.ID, goal.voters, goal.reason)
-	}
-	if to, err := m.opts.Replica.TransferLeadership(ctx, better); err != nil {
+	self, goal := m.opts.Replica.opts.ID, m.pilot.placer.goal.Load()
+	losesVote := goal != nil && !m.pilot.placer.wants(self)
+	to, err := m.opts.Replica.TransferLeadership(ctx, better)
+	if err != nil {
 		m.log.Warn("leadership not handed to the preferred member", "error", err)
 		m.pilot.placer.forget() // Raft refuses entries during each attempt, so the next one waits as long as the first
-	} else {
-		m.log.Info("leadership handed to a preferred member", "member_id", to)
+		return
+	}
+	m.log.Info("leadership handed to a preferred member", "member_id", to)
+	if losesVote {
+		m.record(ctx, "hand over the leadership and the vote of member", self, goal.voters, goal.reason)
 	}
 }
 

@@ -27,7 +27,7 @@ var areaRTTs = [...]time.Duration{3 * time.Millisecond, 10 * time.Millisecond, 3
 type Site struct {
 	Name    string // as an operator has named it; "": the round trips have shown it
 	Members []table.MemberID
-	Fatal   bool // its loss ends the quorum
+	Fatal   bool // its loss ends the quorum, together with the voters that are down now
 }
 
 // Sites returns the sites of all members of a state, in the order of their first members.
@@ -36,10 +36,12 @@ func Sites(state *fsm.State) (all []Site) {
 	for i := range state.Members {
 		members[i] = candidate{id: state.Members[i].ID, site: state.Members[i].Site}
 	}
-	var voters []table.MemberID
+	voters := 0
+	var living []table.MemberID // of the voters
 	for _, s := range state.Voters.Servers {
-		if s.Voter {
-			voters = append(voters, fsm.ServerMember(s.ID))
+		voters += bit(s.Voter)
+		if id := fsm.ServerMember(s.ID); s.Voter && state.StatusOf(id) != fsm.StatusDown {
+			living = append(living, id)
 		}
 	}
 	siteOf := newGeography(members, roundTripsOf(state)).sitesWithin(siteRTT)
@@ -53,10 +55,10 @@ func Sites(state *fsm.State) (all []Site) {
 		for i, m := range members {
 			if siteOf[i] == site {
 				s.Name, s.Members = cmp.Or(s.Name, m.site), append(s.Members, m.id)
-				votes += bit(slices.Contains(voters, m.id))
+				votes += bit(slices.Contains(living, m.id))
 			}
 		}
-		s.Fatal = votes > mayLose(len(voters))
+		s.Fatal = votes > 0 && votes+voters-len(living) > mayLose(voters)
 		all = append(all, s)
 	}
 	return all

@@ -24,7 +24,7 @@ var (
 
 func TestSites(t *testing.T) {
 	near := func(id table.MemberID, site string, to ...table.MemberID) fsm.Member {
-		m := fsm.Member{ID: id, Site: site, Health: new(fsm.HealthReport)}
+		m := fsm.Member{ID: id, Status: fsm.StatusUp, Site: site, Health: new(fsm.HealthReport)}
 		for _, other := range to {
 			m.Health.Probes = append(m.Health.Probes, fsm.Probe{Member: other, RTT: 300})
 		}
@@ -37,6 +37,11 @@ func TestSites(t *testing.T) {
 	want := []Site{{"a", []table.MemberID{1, 2, 4}, true}, {"b", []table.MemberID{3}, false}, {"", []table.MemberID{5}, false}}
 	if diff := cmp.Diff(want, Sites(state)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
+	}
+	state.Members[1].Status, state.Members[4].Status = fsm.StatusDown, fsm.StatusDown
+	want[1].Fatal = true
+	if diff := cmp.Diff(want, Sites(state)); diff != "" {
+		t.Errorf("with two voters down (-want +got):\n%s", diff)
 	}
 }
 
@@ -54,6 +59,8 @@ type region struct {
 	down    map[table.MemberID]time.Time // since when
 	present placement
 	changes int
+
+	namesSites bool // its operator does
 }
 
 // TestRandomClustersKeepTheirSafety grows clusters of 3 to 12 members at sites that are 1 to 300 ms apart, and lets members fail and return.
@@ -86,6 +93,8 @@ func TestRandomClustersKeepTheirSafety(t *testing.T) {
 			if r.changes > 0 {
 				t.Errorf("a calm day has %d changes; sites: %v, %v apart", r.changes, r.siteOf, r.apart)
 			}
+			r.loseLeader()
+			r.pass(5*time.Minute, repairAfter/2)
 		})
 	}
 	t.Logf("%d clusters, %d changes", len(seeds), changes)
@@ -96,6 +105,7 @@ func newRegion(t *testing.T, seed uint64) *region {
 		t: t, random: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1_700_000_000, 0), state: &fsm.State{Settings: fsm.DefaultSettings()},
 		pilot: new(pilot), siteOf: map[table.MemberID]int{}, down: map[table.MemberID]time.Time{}, present: led(1, 1),
 	}
+	r.namesSites = seed%5 == 3
 	r.state.Settings.Voters = []int{3, 5, 5, 7}[r.random.IntN(4)]
 	width := math.Pow(210, r.random.Float64()) // of the plane with the sites, in ms
 	places := make([][2]float64, 1+r.random.IntN(7))
@@ -115,16 +125,33 @@ func newRegion(t *testing.T, seed uint64) *region {
 
 func (r *region) join() {
 	id := table.MemberID(len(r.state.Members) + 1)
-	r.state.Members = append(r.state.Members, fsm.Member{ID: id, Status: fsm.StatusUp})
+	m := fsm.Member{ID: id, Status: fsm.StatusUp}
 	r.siteOf[id] = r.random.IntN(len(r.apart))
+	if r.namesSites {
+		m.Site = fmt.Sprint("site", r.siteOf[id])
+	}
+	r.state.Members = append(r.state.Members, m)
 	r.look()
 }
 
 func (r *region) failAndReturn() {
 	id := table.MemberID(1 + r.random.IntN(len(r.state.Members)))
-	if id == r.present.leader {
-		return
+	if id != r.present.leader {
+		r.failForMinutes(id)
 	}
+}
+
+// loseLeader lets the leader fail, if the other voters can elect one of them.
+func (r *region) loseLeader() {
+	lost := r.present.leader
+	others := slices.DeleteFunc(slices.Clone(r.present.voters), func(id table.MemberID) bool { return id == lost })
+	if len(others) > len(r.present.voters)/2 {
+		r.present.leader, r.pilot = others[r.random.IntN(len(others))], new(pilot)
+		r.failForMinutes(lost)
+	}
+}
+
+func (r *region) failForMinutes(id table.MemberID) {
 	r.down[id] = r.now
 	r.pass(time.Duration(1+r.random.IntN(4))*time.Minute, time.Minute)
 	delete(r.down, id)
