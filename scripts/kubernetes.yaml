@@ -15,7 +15,8 @@ spec:
   # There is no "replicas", so that applying this file again keeps the number of members.
   # A member is ready only with a quorum. With OrderedReady, the first pod would wait for the others, and they for it.
   podManagementPolicy: Parallel
-  minReadySeconds: 30
+  # With Parallel, a rolling update would stop one member while another is down, and so end the quorum.
+  updateStrategy: {type: OnDelete}
   serviceName: rootd
   selector:
     matchLabels: {app: rootd}
