@@ -189,7 +189,7 @@ func (p *tableImport) effects() (all []admin.Effect) {
 	}
 	add("stays-out", true, p.keptOut, "blocked earlier, and still blocked: %s; --readmit authorizes such devices")
 	add("table-shuts-out", false, p.dismissed, "the table takes the access of %s")
-	add("owner-kept", true, p.keptOwners, "a name does not replace the e-mail address of the owner of %s: write another address, or none")
+	add("owner-kept", true, p.keptOwners, "a name does not replace the e-mail address or account that owns %s: write an address, or none")
 	add("rights-kept", true, p.keptRights, "an empty cell does not remove the tags or capabilities of %s: write none to remove them")
 	return all
 }

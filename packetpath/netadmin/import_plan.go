@@ -31,7 +31,7 @@ type tableImport struct {
 	keptOut    []*devicetable.Row // were shut out, and stay out
 	dismissed  []*devicetable.Row // were authorized, and are shut out
 	keptRights []*devicetable.Row // have tags or capabilities, and an empty cell for them
-	keptOwners []*devicetable.Row // belong to a person with an e-mail address, and have a plain name for the owner
+	keptOwners []*devicetable.Row // belong to an e-mail address or an account, and have a plain name for the owner
 }
 
 // edit is the change that one row makes.
@@ -115,11 +115,11 @@ func (e *edit) setNoteAndWatch(old *network.Device) {
 }
 
 // setOwner gives the device to the owner of its row. Inventories often have first names in that column. Those never replace an e-mail
-// address, because the block of that person would then miss the device.
+// address or an account, because the block of that person would then miss the device.
 func (p *tableImport) setOwner(e *edit, old *network.Device) {
 	switch owner, differs := cellValue(e.row.Owner, old.Owner); {
 	case !differs || admin.IsSameOwner(old.Owner, owner): // the owner stays
-	case isPlainName(owner) && strings.Contains(old.Owner, "@"):
+	case isPlainName(owner) && old.Owner != "" && !isPlainName(old.Owner):
 		p.keptOwners = append(p.keptOwners, e.row)
 	default:
 		p.owners[e.row.Address] = owner

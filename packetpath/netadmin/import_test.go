@@ -118,6 +118,20 @@ func TestImportAndExport(t *testing.T) {
 	}
 }
 
+func TestPlainNameTakesNoDeviceFromAPerson(t *testing.T) {
+	l := newImportLab(t, "10.1.0.0/24")
+	l.must("address,owner\n1000000001,ann@example.com\n1000000002,id:7 (ann)\n1000000003,Ben", "3 added, 0 changed, 0 unchanged; 3 authorized")
+	r, err := l.try("address,owner\n1000000001,Ann\n1000000002,Ann\n1000000003,Ann")
+	if err != nil || !strings.Contains(strings.Join(admin.Warnings(r.Effects), "\n"), "a name does not replace") {
+		t.Fatalf("the import returns %+v, %v; want a warning", r, err)
+	}
+	for a, want := range map[vl1.Address]string{0x1000000001: "ann@example.com", 0x1000000002: "id:7 (ann)", 0x1000000003: "Ann"} {
+		if got := l.device(a).Owner; got != want {
+			t.Errorf("%v belongs to %q, want %q", a, got, want)
+		}
+	}
+}
+
 func TestImportTakesAllOrNothing(t *testing.T) {
 	l := newImportLab(t, "10.1.0.0/24")
 	l.must("address,name,ip\n1000000001,nas,10.1.0.5", "1 added, 0 changed, 0 unchanged; 1 authorized")
