@@ -176,3 +176,11 @@ func (e *env) trustAsRoot(add program.Keys, removeIDs ...string) error {
 	}
 	return keys.Save(serviceKeysDir)
 }
+
+// offerKeysToRoot is [env.trustAsRoot] for a job that must not fail for it: a container may have a read-only /etc.
+func (e *env) offerKeysToRoot(keys program.Keys) {
+	if err := e.trustAsRoot(keys); err != nil {
+		e.note("warning: under sudo, rootctl will not follow an upgrade of this member: %v", err)
+		e.note("hint: make %s writable, and run sudo rootctl upgrade trust KEY", serviceKeysDir)
+	}
+}

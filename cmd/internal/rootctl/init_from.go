@@ -123,8 +123,9 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 	if _, err := archive.Found(); err != nil {
 		return err
 	}
-	if out.upgradesErr != nil {
-		return out.upgradesErr
+	if out.upgradesErr != nil { // a second run could not add the keys, so it must not take this for an interruption
+		const text = "the cluster is restored, but this member has no key for upgrades; start it, and run rootctl upgrade trust KEY: %w"
+		return errors.Join(fmt.Errorf(text, out.upgradesErr), datadir.EndRestore(e.dataDir))
 	}
 	e.note("upgrades: this member %s", out.upgrades)
 	e.noteWebPort()

@@ -99,9 +99,7 @@ func (e *env) trustAfterRestore(b *beyondState, f *upgradeKeyFlag, d *datadir.Di
 		}
 	} else {
 		sentence = describeTrust(b.trust.Keys) + e.restoreSecretKey(b, d)
-		if err := e.trustAsRoot(b.trust.Keys); err != nil {
-			return "", err
-		}
+		e.offerKeysToRoot(b.trust.Keys)
 	}
 	if b.key == nil {
 		return sentence, b.trust.Save(d.Path)

@@ -280,9 +280,10 @@ func (e *env) joinAndStore(ctx context.Context, r join.Options, o *joinOptions, 
 // storeExtras writes the files that a member could start without. They come first, because a second run leaves a complete directory alone.
 func (e *env) storeExtras(o *joinOptions, r *join.Options, res *join.Result) error {
 	if trust := o.upgradeKey.or(res.Offer.UpgradeKeys); len(trust.Keys) > 0 {
-		if err := errors.Join(trust.Save(e.dataDir), e.trustAsRoot(trust.Keys)); err != nil {
+		if err := trust.Save(e.dataDir); err != nil {
 			return err
 		}
+		e.offerKeysToRoot(trust.Keys)
 	}
 	return (&datadir.Dir{Path: e.dataDir}).RecordEndpoints(r.Endpoints, len(o.endpoints) == 0)
 }

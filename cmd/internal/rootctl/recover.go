@@ -56,11 +56,11 @@ func newRecover(e *env) *cobra.Command {
 }
 
 func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
+	if datadir.IsRecovering(e.dataDir) && !o.dryRun { // first, because restore then passes its flags on without the backup
+		return e.completeRecovery()
+	}
 	if o.from == "" && o.source != (sourceOptions{}) {
 		return usageError("--at, --history and the flags of a store need --from BACKUP")
-	}
-	if datadir.IsRecovering(e.dataDir) && !o.dryRun {
-		return e.completeRecovery()
 	}
 	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {

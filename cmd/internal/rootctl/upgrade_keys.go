@@ -110,7 +110,8 @@ func (e *env) trustAtInit(f *upgradeKeyFlag) (string, error) {
 	if len(keys) == 0 {
 		return describeTrust(keys), nil
 	}
-	return describeTrust(keys) + where, errors.Join(keys.Save(e.dataDir), e.trustAsRoot(keys))
+	e.offerKeysToRoot(keys)
+	return describeTrust(keys) + where, keys.Save(e.dataDir)
 }
 
 func describeTrust(keys program.Keys) string {
