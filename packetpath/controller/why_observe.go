@@ -24,16 +24,19 @@ const (
 	pollEvery      = 100 * time.Millisecond
 	answerWithin   = 1900 * time.Millisecond // for a device to confirm its configuration; an older member needs [runsWithin]
 	directWithin   = 2 * time.Second         // for two devices to find a direct path
-	observeWithin  = 3400 * time.Millisecond // for everything; a gateway reports a missing host after 3 s
+	observeWithin  = 3400 * time.Millisecond // for all but the sender's turn; a gateway reports a missing host after 3 s
 )
 
 // polling is the state of [inquiry.Observe].
 type polling struct {
 	*inquiry
-	id      uint64
-	flow    *why.Flow
-	test    bool
-	sending atomic.Bool // both devices have the rules of the check
+	id    uint64
+	flow  *why.Flow
+	test  bool
+	turns why.Turns // belongs to the goroutine of Observe
+
+	// Test packets go to each device once both have the rules of the check, and its turn has come.
+	toSender, toReceiver atomic.Bool
 
 	mu      sync.Mutex // guards the following
 	reports map[vl1.Address]map[table.MemberID]datedReport
@@ -61,7 +64,7 @@ func (r datedReport) current() why.Report {
 func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 	flow.Mark = why.FirstMark + rand.N[uint16](why.Marks)
 	p := &polling{inquiry: in, id: rand.Uint64(), flow: flow, test: test, reports: map[vl1.Address]map[table.MemberID]datedReport{}}
-	ctx, cancel := context.WithTimeout(in.ctx, observeWithin)
+	ctx, cancel := context.WithCancel(in.ctx)
 	var polls sync.WaitGroup
 	defer polls.Wait()
 	defer cancel()
@@ -70,7 +73,10 @@ func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 		due := time.Now().Add(pollEvery / 4)
 		running := wait.For(ctx, pollEvery/4)
 		p.noteDelay(time.Since(due))
-		if o, busy := p.observation(); !running || p.finished(&o, busy, time.Since(began)) {
+		o, busy := p.observation()
+		elapsed := time.Since(began)
+		if !running || p.finished(&o, busy, elapsed) || elapsed > observeWithin+p.turns.Delay {
+			o.FoundDeadPath = p.turns.FoundDeadPath
 			return o
 		}
 	}
@@ -169,8 +175,11 @@ func (p *polling) finished(o *why.Observation, busy bool, elapsed time.Duration)
 	case !p.test || o.Sender.Untestable != "" || o.Receiver.Untestable != "":
 		return true
 	}
-	p.sending.Store(true)
-	return !busy && o.Complete(p.flow, elapsed < directWithin)
+	p.toSender.Store(true)
+	if p.service == "" && p.turns.ReceiverMayBegin(o, elapsed) {
+		p.toReceiver.Store(true)
+	}
+	return !busy && o.Complete(p.flow, elapsed < directWithin+p.turns.Delay)
 }
 
 func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
@@ -189,9 +198,12 @@ func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 	if d, ok := p.state.Networks.Device(p.entry.ID, device); ok {
 		q.DeviceRevision = d.Revision
 	}
-	needsEnd := p.mayServe(m, device)
+	needsEnd, maySend := p.mayServe(m, device), &p.toReceiver
+	if device == p.flow.Sender {
+		maySend = &p.toSender
+	}
 	for {
-		q.Send = p.sending.Load()
+		q.Send = maySend.Load()
 		asked := time.Now()
 		r, err := p.askMember(ctx, m, &q)
 		if r.Reaches {

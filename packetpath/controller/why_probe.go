@@ -40,7 +40,7 @@ type probeRequest struct {
 
 const (
 	maxProbes      = 64 // at one member
-	probeFor       = observeWithin + time.Second
+	probeFor       = observeWithin + why.LongestTurn + time.Second
 	resendEvery    = 180 // ms; a client answers one ECHO in 166 ms
 	rulesLostAfter = 500 // ms without an answer to a test packet
 	targetWithin   = 1500 * time.Millisecond

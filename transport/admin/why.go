@@ -10,7 +10,7 @@ import (
 
 // Diagnoser is implemented by a [Source] that finds out why a device does not reach something.
 type Diagnoser interface {
-	// Why sends test packets through the devices, which takes up to four seconds. It stores nothing.
+	// Why sends test packets through the devices, which takes up to five seconds. It stores nothing.
 	Why(ctx context.Context, q *WhyQuery) (*Diagnosis, error)
 }
 

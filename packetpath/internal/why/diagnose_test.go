@@ -195,6 +195,7 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseRule, "dropped", func(s *scene) { s.Receiver = Report{Failure: "old"}; s.setRules(t, "drop;") }},
 		{admin.CausePath, "no member is asked", func(s *scene) { s.Receiver.Seen &^= HearsPeer }},
 		{admin.CausePath, "m1 relays packets from printer", func(s *scene) { sender(s).Seen &^= HearsPeer; sender(s).Relayed = 1 }},
+		{admin.CausePath, "the check have restored the path", func(s *scene) { s.FoundDeadPath = true }},
 		{admin.CausePath, "does not accept the answer", func(s *scene) { sender(s).Seen &^= GetsAnswer }},
 		{admin.CausePlanet, "printer has another planet", func(s *scene) {
 			s.Receiver.Seen &^= HearsPeer

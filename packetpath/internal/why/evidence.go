@@ -136,6 +136,8 @@ type Observation struct {
 	Targets          []Target // of a service; members that did not answer are missing
 	// Late is the longest delay of the timers of the check, or of the answer of a member that serves one of the devices.
 	Late time.Duration
+	// FoundDeadPath is the result of the sender's turn: see [Turns].
+	FoundDeadPath bool
 }
 
 // Complete reports whether further test packets can add nothing. With patient, it also waits for relayed devices to find a direct path.

@@ -158,6 +158,12 @@ func (d *diagnosis) path() bool {
 	}
 	d.out.Path = &admin.WhyPath{Relayed: d.seen.Sender.relayed() || d.seen.Receiver.relayed()}
 	switch {
+	case d.seen.FoundDeadPath:
+		const finding = "when the check began, %s sent its frames for %s on a dead path; the packets of the check have restored the path"
+		return d.fail("path", &cause{
+			kind: admin.CausePath, at: d.Sender, finding: fmt.Sprintf(finding, d.Sender, d.receiver),
+			hint: fmt.Sprintf("try the connection again; if other devices use %s, watch it, so that all are reset when it restarts", d.receiver),
+		})
 	case d.out.Path.Relayed:
 		d.out.Path.Members = slices.Compact([]string{d.seen.Sender.Member, d.seen.Receiver.Member})
 		d.out.Path.Why = d.whyRelayed()

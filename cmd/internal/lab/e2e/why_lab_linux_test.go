@@ -365,5 +365,5 @@ func (l *whyLab) broken(c connection, cause, text string) {
 func buildForWhy(t *testing.T) (bin binaries, inside bool) {
 	t.Helper()
 	testenv.ZeroTier(t)
-	return isolatedAsRoot(t, []string{"nft"}, nil)
+	return isolatedAsRoot(t, []string{"nft", "conntrack"}, nil)
 }

@@ -160,6 +160,7 @@ var whyStages = []struct {
 	{"gateway", (*whyStage).gateway},
 	{"route through devices", (*whyStage).routeThroughDevices},
 	{"service", (*whyStage).service},
+	{"path that the check restores", (*whyStage).restoredPath},
 	{"dead path", (*whyStage).deadPath},
 	{"cut-off member", (*whyStage).cutOffMember},
 }
@@ -381,6 +382,24 @@ func (s *whyStage) service() {
 	stop()
 	s.broken(web, admin.CauseHost, "connection refused")
 	s.ctl("network", "service", "remove", "home", "web", "--yes")
+}
+
+// restoredPath leaves the sender with a direct path to a port that the receiver no longer has. Resets are off, as if one were lost.
+func (s *whyStage) restoredPath() {
+	s.await("a direct path", func() bool { return s.works(s.ping) && s.isDirect() })
+	rate := strings.TrimSpace(s.ctl("config", "get", "rescue_rate"))
+	s.ctl("config", "set", "rescue_rate", "0")
+	s.to.Process.Kill()
+	s.sh(s.to.Router.Machine, "conntrack -F")
+	s.restart(s.to)
+	s.await("the receiver has its configuration", func() bool { return strings.Contains(s.cli(s.to, "listnetworks"), " OK ") })
+	if s.works(s.ping) {
+		s.Fatal("the sender has found a new path by itself")
+	}
+	if d := s.whyWhenSettled(s.ping); d.Cause != admin.CausePath || !strings.Contains(d.Finding, "have restored the path") {
+		s.Errorf("want the dead path that the check has found, got %+v", d)
+	}
+	s.ctl("config", "set", "rescue_rate", rate)
 }
 
 // deadPath blocks the direct path. Both devices still answer the root, and have all they need. Later they fall back to the relay.
