@@ -26,6 +26,7 @@ type conn struct {
 	head   [recordHead]byte // read buffer of an idle connection
 	kind   kind             // guarded by Relay.mu
 	queued atomic.Int64     // bytes
+	former formerPlanets
 
 	// Used by the reading goroutine only.
 	greeted bool
@@ -175,9 +176,12 @@ func (c *conn) packet(b *chunk, rec record) {
 		return
 	}
 	if planet := r.o.Planet(); planet != c.planet || rec.to != c.to {
+		if planet != c.planet && c.planet != nil {
+			c.former.add(c.planet, time.Now())
+		}
 		c.planet, c.to, c.dest = planet, rec.to, destinationOf(planet, r.o.Root, rec.to)
 	}
-	switch c.dest {
+	switch c.orFormer(c.dest, rec.to) {
 	case here:
 		b.packets = append(b.packets, rec)
 	case elsewhere:
@@ -185,6 +189,14 @@ func (c *conn) packet(b *chunk, rec record) {
 	default:
 		atomic.AddUint64(&r.counters.Foreign, 1) // clients also try the addresses of their peers
 	}
+}
+
+// orFormer returns the destination of an endpoint, given that by the present planet.
+func (c *conn) orFormer(present destination, to netip.AddrPort) destination {
+	if present != foreign {
+		return present
+	}
+	return c.former.destinationOf(c.relay.o.Root, to)
 }
 
 // forward sends a packet to another root.
@@ -214,7 +226,8 @@ func (c *conn) answers(socket PacketConn) {
 			return
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		if n >= minPacket && destinationOf(r.o.Planet(), r.o.Root, from) == elsewhere && c.queue(from, b[:n]) {
+		isOtherRoot := c.orFormer(destinationOf(r.o.Planet(), r.o.Root, from), from) == elsewhere
+		if n >= minPacket && isOtherRoot && c.queue(from, b[:n]) {
 			c.wake()
 		}
 	}

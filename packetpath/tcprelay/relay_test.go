@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -170,7 +171,12 @@ func TestForeignAddresses(t *testing.T) {
 }
 
 // TestOtherRoots: packets for another root of the planet leave over UDP, and only its answers come back.
-func TestOtherRoots(t *testing.T) {
+func TestOtherRoots(t *testing.T) { exchangeWithBob(t, false) }
+
+func TestEndpointThatHasJustLeftThePlanet(t *testing.T) { exchangeWithBob(t, true) }
+
+func exchangeWithBob(t *testing.T, hasLeftPlanet bool) {
+	t.Helper()
 	var sockets [2]*net.UDPConn
 	for i := range sockets {
 		c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -183,9 +189,15 @@ func TestOtherRoots(t *testing.T) {
 	}
 	bob, stranger := sockets[0], sockets[1]
 	at := netip.MustParseAddrPort(bob.LocalAddr().String())
-	planet := planetOf(rootEndpoint, at)
-	r, addr := start(t, 1, func() *vl1.World { return planet }, usual)
+	var planet atomic.Pointer[vl1.World]
+	planet.Store(planetOf(rootEndpoint, at))
+	r, addr := start(t, 1, planet.Load, usual)
 	c := dial(t, addr).greet()
+	c.send(rootEndpoint, make([]byte, minPacket))
+	read(t, r)
+	if hasLeftPlanet {
+		planet.Store(planetOf(rootEndpoint))
+	}
 	c.send(at, []byte("a packet for Bob"))
 	b := make([]byte, 100)
 	n, from, err := bob.ReadFromUDPAddrPort(b)
