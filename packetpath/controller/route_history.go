@@ -161,6 +161,8 @@ func (c *Controller) heldRoutes(seen *device, state *fsm.State, n *network.Entry
 	}
 	seen.unknownSince.CompareAndSwap(0, now)
 	isSettled := !changedEarlier && c.chooser(state).IsSettled(n, c.date()-lowBandwidthAsksWithin)
+	// The others refuse the certificate of a device that was shut out, so to wait for its request would prolong a certain outage.
+	isSettled = isSettled || (d.DeauthorizedAt != 0 && c.date()-d.AuthorizedAt < requestArrivesWithin)
 	unknownFor := now - seen.unknownSince.Load()
 	k := presume(wanted, earlier, isSettled, unknownFor)
 	k.stored = stored
