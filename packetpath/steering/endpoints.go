@@ -161,7 +161,7 @@ func (c *endpointChecker) check(ctx context.Context) {
 		switch {
 		case f.closed():
 			isNew := before != f.verdict && slices.Contains(c.used, endpoint)
-			c.stranded = c.stranded || isNew || e.shutsClientsOut() // clients may come while an endpoint waits to count as open
+			c.stranded = c.stranded || isNew || f.hasClosedAgain || e.shutsClientsOut() // clients may come while it waits to count as open
 			delete(c.desertedAt, endpoint)
 		case e.Answered > 0:
 			delete(c.desertedAt, endpoint)

@@ -54,6 +54,9 @@ type finding struct {
 	survivors int           // clients that still answered when the endpoint was closed
 	goodSince time.Time     // since when a closed endpoint answers; zero: it does not
 	hold      time.Duration // for how long it must
+
+	// hasClosedAgain is set if the last check has ended that wait. Devices of other members may have come meanwhile.
+	hasClosedAgain bool
 }
 
 func (f *finding) closed() bool { return f.verdict.Closed() }
@@ -61,7 +64,7 @@ func (f *finding) closed() bool { return f.verdict.Closed() }
 // judge updates the verdict after a check.
 func (f *finding) judge(e *evidence, now time.Time) {
 	doubts := f.doubts
-	f.doubts = 0
+	f.doubts, f.hasClosedAgain = 0, false
 	switch {
 	case f.closed():
 		f.judgeClosed(e, now)
@@ -88,7 +91,7 @@ func (f *finding) judgeClosed(e *evidence, now time.Time) {
 	}
 	switch {
 	case !good:
-		f.goodSince = time.Time{}
+		f.hasClosedAgain, f.goodSince = !f.goodSince.IsZero(), time.Time{}
 	case f.goodSince.IsZero():
 		f.goodSince = now
 	case now.Sub(f.goodSince) < f.hold && !e.noneIsOpen: // without an open endpoint, the hold would keep clients at closed ones

@@ -50,6 +50,23 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+// No client in the log shows that, and no new verdict. But the other members must reset their devices that have come here.
+func TestEndpointClosesAgainWhileItWaits(t *testing.T) {
+	var f finding
+	for i, c := range []struct{ answers, want bool }{{false, false}, {false, false}, {true, false}, {false, true}, {false, false}} {
+		var e evidence
+		if c.answers {
+			e.Reached = 2
+		} else {
+			e.Failed = 2
+		}
+		f.judge(&e, time.Unix(int64(2*i), 0))
+		if f.hasClosedAgain != c.want {
+			t.Errorf("check %d: closed again is %t, want %t", i+1, f.hasClosedAgain, c.want)
+		}
+	}
+}
+
 func TestTrafficStops(t *testing.T) {
 	for _, c := range []struct {
 		packets []uint64
