@@ -174,7 +174,7 @@ func TestPacketPathDoesNotAllocate(t *testing.T) {
 func TestSteppingBackDoesNotAllocateForEachClient(t *testing.T) {
 	const clients, runs = 1000, 4
 	b := newBench(t)
-	b.w.around = &surroundings{stepsBack: true}
+	b.w.around = &surroundings{isWithdrawn: true}
 	sessions := make([]session, clients*(runs+1)) // AllocsPerRun warms up with one more run
 	used := 0
 	allocations := testing.AllocsPerRun(runs, func() {
@@ -186,7 +186,7 @@ func TestSteppingBackDoesNotAllocateForEachClient(t *testing.T) {
 		}
 	})
 	if !sessions[0].marks.has(markSlowed) {
-		t.Fatal("the member has not stepped back")
+		t.Fatal("the member has not withdrawn")
 	}
 	if allocations != 0 {
 		t.Errorf("%v allocations for %d clients", allocations, clients)

@@ -126,8 +126,8 @@ func (w *worker) clockForLatency(sent uint64) uint64 {
 	if w.queued {
 		sent += uint64(max(0, w.root.clock()-w.arrivedMs-clockRounding))
 	}
-	if w.around.stepsBack {
-		sent -= stepBackBy
+	if w.around.isWithdrawn {
+		sent -= withdrawnDelay
 	}
 	return sent
 }

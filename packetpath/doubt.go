@@ -179,10 +179,13 @@ func (w *worker) resetElsewhere(s *session, at *path) {
 	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
 	switch member := w.memberOf(peer, !v6); {
 	case member == 0:
-		w.notifyStandby(s, at, kindKnock)
+		if standby := w.chooseStandby(s, at); standby != 0 {
+			w.sendSign(standby, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: v6})
+			w.sendPartners(standby, s)
+		}
 		w.askOtherRootToReset(peer)
 	case member != w.root.member:
-		w.notifyAbout(member, kindKnock, peerFamily{peer, !v6})
+		w.sendSign(member, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: !v6})
 	default:
 		if other := live(s.family(!v6), w.now); other != nil {
 			w.root.reportSign(reset.FamilyBroken, s, other)

@@ -411,6 +411,7 @@ const (
 	sent                 // redirected; the target has not reported it yet
 	gone                 // the target has the peer; this member sends it nothing for a while
 	back                 // taken back: self-redirects remove the path to the target from the client
+	cutOff               // gone, but this member has lost the others, and has offered itself
 	level                // self-redirects raise the priority of the path
 )
 
@@ -682,6 +683,8 @@ func (c *handoffManager) step(state *fsm.State, m *move) (over bool) {
 		return c.gone(state, m, &rec)
 	case back:
 		return c.back(state, m, &rec)
+	case cutOff:
+		return c.cutOff(m)
 	}
 	if m.pushes > 0 && c.w.now >= m.next {
 		c.selfRedirect(state, m)
@@ -807,6 +810,9 @@ func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (ove
 	case !serves(state, m):
 		c.takeBack(m)
 		return false
+	case c.w.around.isWithdrawn && slices.Contains(c.w.around.lost, m.target):
+		c.offerBack(m)
+		return false
 	case !m.introduced && l.until.Load() == 0:
 		return true // a worker has ended the silence, because the client needs this member again
 	case ok && id == m.target:
@@ -825,6 +831,27 @@ func (c *handoffManager) gone(state *fsm.State, m *move, rec *table.Record) (ove
 	// peer.
 	at := m.s.freshest(m.v6, c.w.now)
 	return !ok || id != c.w.root.member || at != nil && at.heard.Load() > m.sentAt+quietFor
+}
+
+// offerBack ends the silence, and lets the client choose. This member is cut off, so no log will tell it whether the target has failed,
+// and the client may be cut off together with it.
+func (c *handoffManager) offerBack(m *move) {
+	l := m.leaving()
+	l.until.Store(0)
+	l.to.Store(0)
+	at := &path{origin: m.origin}
+	at.heard.Store(m.sentAt)
+	c.w.root.reportSign(reset.MemberLost, m.s, at)
+	m.phase, m.began = cutOff, c.w.now
+}
+
+// cutOff waits until this member is back. Its sweep then leaves the client out if the log has it at the target.
+func (c *handoffManager) cutOff(m *move) (over bool) {
+	if c.w.around.isWithdrawn {
+		return c.w.now-m.began > takeBackFor
+	}
+	c.w.sendSign(m.target, reset.Sign{Device: m.s.id.Address, Reason: reset.PassedOn})
+	return true
 }
 
 // takeBack serves the peer again.

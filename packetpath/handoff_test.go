@@ -99,6 +99,25 @@ func TestRedirectGoesToTheSocketInUse(t *testing.T) {
 	})
 }
 
+// The client may be cut off together with its former member, and then no log declares the target down.
+func TestCutOffMemberOffersItselfAfterAHandoff(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		c.at = l.nodes[1]
+		c.hello(nil)
+		c.live(3 * time.Second)
+		l.nodes[1].Stop()
+		l.silent.Store(2)
+		c.at = l.nodes[0]
+		c.live(5 * time.Second)
+		if reasons := c.reasons(); !slices.Contains(reasons, "member_lost") {
+			t.Errorf("the former member has reset the client for %v, want member_lost", reasons)
+		}
+	})
+}
+
 func TestRedirectIsRepeatedOnceIfTheClientStays(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
 		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
@@ -230,7 +249,7 @@ func TestHandoffPassesOnTheResetOfASweep(t *testing.T) {
 		c.at = l.nodes[1]
 		started(c.client)
 		resets := l.nodes[1].Root.Stats().Counters[packetpath.PathResets]
-		// A member that hears no other one steps back, and makes a sweep when that ends.
+		// A member that hears no other one withdraws, and makes a sweep when that ends.
 		l.silent.Store(2)
 		c.liveWithPulse(time.Second)
 		l.silent.Store(0)

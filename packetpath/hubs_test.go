@@ -19,6 +19,14 @@ func (c *client) reasons() (all []string) {
 	return all
 }
 
+// admitHub makes a network with a bridge and its user.
+func (l *lab) admitHub(hub, user *client) {
+	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+	l.Apply(authorize(user.ID.Address, true))
+	bridge := network.Device{Network: lan, Address: hub.ID.Address, Authorized: true, Bridge: true}
+	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceBridge | network.DeviceAuthorized, To: bridge}}})
+}
+
 // No member has seen the hub and its users talk to each other, as after a restart of all members.
 func TestUsersOfAHubAreFoundInTheLog(t *testing.T) {
 	for _, c := range []struct {

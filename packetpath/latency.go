@@ -5,15 +5,15 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A member that steps back (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
-// until another such answer changes it. If the member did not correct it later, the client could prefer the next member that steps back.
+// A member that withdraws (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
+// until another such answer changes it. If the member did not correct it later, the client could prefer the next member that withdraws.
 //
 // The latency is the client's clock minus the timestamp in the answer. So only a HELLO allows an exact correction. But a client that has
 // moved to another member sends no HELLO here, only an ECHO when a reset tests its paths. It accepts the answer to a HELLO for that ECHO,
 // too, and this member estimates the timestamp from the last HELLO.
 const (
-	stepBackBy = 1_000 // ms that a member which steps back adds to the round trip
-	// A client averages each round trip with the one before. So this many true ones make up for stepBackBy.
+	withdrawnDelay = 1_000 // ms that a member which withdraws adds to the round trip
+	// A client averages each round trip with the one before. So this many true ones make up for withdrawnDelay.
 	correctingAnswers = 8
 
 	// estimateFor is the time, in ms, for which a client's clock is estimated. Before it ends, the client has dropped a path that it does
@@ -43,8 +43,8 @@ func (s *session) estimateClock(now int64) (clock uint64, ok bool) {
 // either, so it is reset. When this member is well again, the client gets the true round trip until it believes it.
 func (w *worker) steerByLatency(s *session, at *path, helloID uint64, ok vl1.OKHello) {
 	switch {
-	case w.around.stepsBack:
-		s.sampleClock(ok.Clock+stepBackBy, w.now)
+	case w.around.isWithdrawn:
+		s.sampleClock(ok.Clock+withdrawnDelay, w.now)
 		s.marks.set(markSlowed, true)
 		s.marks.set(markCorrected, false)
 		if at.confirmed.Load() && s.settled() && w.testsPaths() {
@@ -60,7 +60,7 @@ func (w *worker) steerByLatency(s *session, at *path, helloID uint64, ok vl1.OKH
 // correctAtEcho corrects the round trip of the path that an ECHO tests. The next HELLO still gets the exact one. at may be nil.
 func (w *worker) correctAtEcho(s *session, at *path, echoID uint64) {
 	awaitsCorrection := s.marks.has(markSlowed) && !s.marks.has(markCorrected)
-	if !awaitsCorrection || w.around.stepsBack || at == nil || !at.confirmed.Load() || !s.settled() {
+	if !awaitsCorrection || w.around.isWithdrawn || at == nil || !at.confirmed.Load() || !s.settled() {
 		return
 	}
 	if clock, ok := s.estimateClock(w.now); ok {

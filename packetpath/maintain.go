@@ -89,6 +89,7 @@ func (w *worker) maintain(ctx context.Context) {
 		case <-w.root.resets.Ready():
 			m.wake()
 			m.resets.drain()
+			m.resets.sendMessages()
 		case message := <-w.root.rootMessages:
 			m.wake()
 			w.handleRootMessage(&m.lookout.roots, message)

@@ -174,7 +174,7 @@ type rootWatch struct {
 	accusedUntil int64 // ms
 	askedMs      int64 // last question to the other members
 	turnMs       int64 // last probe of an address in turn
-	lastSweeps   [sweepKinds]int64
+	lastSweeps   [reset.ScopeCount]int64
 }
 
 // at returns the address with an endpoint, or nil.
@@ -186,7 +186,7 @@ func (b *rootWatch) at(endpoint netip.AddrPort) *watchedRoot {
 }
 
 // watchRoots counts the answers, sends the probes that are due, and returns which clients should choose between the roots again.
-func (w *worker) watchRoots(b *rootWatch, hasClients bool) sweepKind {
+func (w *worker) watchRoots(b *rootWatch, hasClients bool) reset.Scope {
 	w.followPlanet(b)
 	for range len(w.root.rootEvents) {
 		b.handle(<-w.root.rootEvents)
@@ -196,7 +196,7 @@ func (w *worker) watchRoots(b *rootWatch, hasClients bool) sweepKind {
 	isNeeded := hasClients || mine.members > 1 && state.Peers > 0 // other members rely on its share
 	if !isNeeded || w.root.fenced.Load() {
 		b.pause(isNeeded)
-		return sweepNone
+		return noSweep
 	}
 	for _, o := range b.all {
 		o.conclude(mine.members > 1, w.now)
@@ -262,7 +262,7 @@ func (w *worker) reasonsFor(b *rootWatch, o *watchedRoot, mine share) probeReaso
 }
 
 // sweepDue returns which clients must be reset because addresses have failed or are back.
-func (b *rootWatch) sweepDue(now int64) (due sweepKind) {
+func (b *rootWatch) sweepDue(now int64) (due reset.Scope) {
 	for _, o := range b.all {
 		promises := func(other *watchedRoot) bool {
 			return other.Root == o.Root && other.Verdict == RootWell && other.promisedMs >= o.changedMs
@@ -271,7 +271,7 @@ func (b *rootWatch) sweepDue(now int64) (due sweepKind) {
 			verdict: o.Verdict, wasWell: o.WasWell, takenOver: o.takenOver, sinceMs: o.changedMs, lastSweeps: b.lastSweeps,
 			promised: slices.ContainsFunc(b.all, promises),
 		}
-		var kind sweepKind
+		var kind reset.Scope
 		kind, o.takenOver = fate.sweep(now)
 		due = max(due, kind)
 	}
@@ -389,7 +389,7 @@ func (o *watchedRoot) conclude(hasWitnesses bool, now int64) {
 		o.changedMs = o.runSinceMs
 	}
 	if before != RootNotRelaying && o.Verdict == RootNotRelaying {
-		// A reset moves clients only after the accusation has made that member step back. So it leaves at once, and no earlier sweep counts.
+		// A reset moves clients only after the accusation has made that member withdraw. So it leaves at once, and no earlier sweep counts.
 		o.changedMs, o.probedMs, o.deadlineMs = now, 0, 0
 	}
 	o.WasWell = o.WasWell || o.Verdict == RootWell

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/rootd/rootd/packetpath/internal/reset"
 )
 
 // Each letter is a probe: g is answered and relayed, a is only answered, and - is lost. w is lost, too, but another member has an answer.
@@ -80,24 +82,25 @@ func TestPeriodOfProbes(t *testing.T) {
 
 func TestWhoIsResetForAnotherRoot(t *testing.T) {
 	const now, justNow, longAgo = 100_000, 98_000, 70_000
-	strays, all := [sweepKinds]int64{sweepStrays: now - 100}, [sweepKinds]int64{sweepAll: now - 100}
-	old := [sweepKinds]int64{sweepOld: longAgo + 2_000}
+	const ofOld, ofUnattached, ofAll = reset.OldClients, reset.Unattached, reset.AllDevices
+	type sweeps = [reset.ScopeCount]int64
+	strays, all, old := sweeps{ofUnattached: now - 100}, sweeps{ofAll: now - 100}, sweeps{ofOld: longAgo + 2_000}
 	for _, c := range []struct {
 		name      string
 		fate      rootFate
-		want      sweepKind
+		want      reset.Scope
 		takenOver bool
 	}{
-		{"well", rootFate{verdict: RootWell, wasWell: true}, sweepNone, false},
-		{"never well", rootFate{verdict: RootSilent, sinceMs: justNow}, sweepNone, true},
-		{"dies", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow}, sweepStrays, true},
-		{"dies with another address", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow, lastSweeps: strays}, sweepNone, true},
-		{"stays dead", rootFate{verdict: RootSilent, wasWell: true, takenOver: true, sinceMs: justNow}, sweepNone, true},
-		{"its root moves the devices", rootFate{verdict: RootSilent, wasWell: true, promised: true, sinceMs: justNow}, sweepOld, false},
-		{"its root has moved them", rootFate{verdict: RootSilent, wasWell: true, sinceMs: longAgo, lastSweeps: old}, sweepNone, false},
-		{"does not relay", rootFate{verdict: RootNotRelaying, wasWell: true, promised: true, sinceMs: justNow}, sweepStrays, true},
-		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, sweepAll, false},
-		{"is back with another address", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: all}, sweepNone, false},
+		{"well", rootFate{verdict: RootWell, wasWell: true}, noSweep, false},
+		{"never well", rootFate{verdict: RootSilent, sinceMs: justNow}, noSweep, true},
+		{"dies", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow}, ofUnattached, true},
+		{"dies with another address", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow, lastSweeps: strays}, noSweep, true},
+		{"stays dead", rootFate{verdict: RootSilent, wasWell: true, takenOver: true, sinceMs: justNow}, noSweep, true},
+		{"its root moves the devices", rootFate{verdict: RootSilent, wasWell: true, promised: true, sinceMs: justNow}, ofOld, false},
+		{"its root has moved them", rootFate{verdict: RootSilent, wasWell: true, sinceMs: longAgo, lastSweeps: old}, noSweep, false},
+		{"does not relay", rootFate{verdict: RootNotRelaying, wasWell: true, promised: true, sinceMs: justNow}, ofUnattached, true},
+		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, ofAll, false},
+		{"is back with another address", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: all}, noSweep, false},
 	} {
 		if got, takenOver := c.fate.sweep(now); got != c.want || takenOver != c.takenOver {
 			t.Errorf("%s: sweep %d and taken over %v, want %d and %v", c.name, got, takenOver, c.want, c.takenOver)

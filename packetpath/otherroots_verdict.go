@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/loss"
 )
 
@@ -146,32 +147,32 @@ type rootFate struct {
 	takenOver  bool  // the devices were reset because it had failed
 	promised   bool  // since it fell silent, its root has said at another address that it moves the devices of dead members
 	sinceMs    int64 // when the probes began that have led to the verdict
-	lastSweeps [sweepKinds]int64
+	lastSweeps [reset.ScopeCount]int64
 }
 
 // sweep returns which devices must be reset now, and the next value of takenOver. A sweep that has begun since the change has seen it.
-func (f rootFate) sweep(now int64) (kind sweepKind, takenOver bool) {
+func (f rootFate) sweep(now int64) (kind reset.Scope, takenOver bool) {
 	switch {
 	case f.verdict == RootWell && f.takenOver:
-		kind = sweepAll
+		kind = reset.AllDevices
 	case f.verdict == RootWell, f.verdict == RootUnknown:
-		return sweepNone, false
+		return noSweep, false
 	case f.takenOver, !f.wasWell:
-		return sweepNone, true
+		return noSweep, true
 	case f.verdict == RootSilent && (f.promised || now-f.sinceMs > rescueTakes+rootMostMissed*rootRetryEvery):
-		kind = sweepOld
+		kind = reset.OldClients
 	default:
-		kind, takenOver = sweepStrays, true
+		kind, takenOver = reset.Unattached, true
 	}
 	if f.wasSwept(kind) {
-		kind = sweepNone
+		kind = noSweep
 	}
 	return kind, takenOver
 }
 
 // wasSwept reports whether a sweep that includes a kind has begun since the change.
-func (f rootFate) wasSwept(kind sweepKind) bool {
-	for including := kind; including < sweepKinds; including++ {
+func (f rootFate) wasSwept(kind reset.Scope) bool {
+	for including := kind; including < reset.ScopeCount; including++ {
 		if f.lastSweeps[including] > f.sinceMs {
 			return true
 		}

@@ -274,10 +274,11 @@ type LinkSender interface {
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	upstream   see [Upstream.FromMember]
-//	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby (doubt.go)
+//	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
-//	retest     peer 5 | family: like reset, without the reason; below feature level 7
-//	reset      peer 5 | reason 1: your peer may have a dead path (package reset)
+//	retest     peer 5 | family: your peer may have a dead path; below feature level 7
+//	signs      see [reset.Outbox]: these take the place of knock and retest
+//	receipt    the answer
 //	predict    see [nat.Message]
 //	doubted    addresses of another root that miss the probes of this member (otherroots_witnesses.go)
 //	reached    the answer: those of them that this member reaches
@@ -306,7 +307,8 @@ const (
 	kindPredict      byte = 20
 	kindRootDoubted  byte = 21
 	kindRootReached  byte = 22
-	kindReset        byte = 23
+	kindSigns        byte = 23
+	kindSignsReceipt byte = 24
 	kindSample       byte = 30
 )
 
@@ -423,8 +425,10 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
-	case kindReset:
-		w.resetFromMember(body)
+	case kindSigns:
+		w.signsFromMember(member, body)
+	case kindSignsReceipt:
+		w.root.signsOut.Confirm(member, body)
 	case kindPredict:
 		w.predictionFromMember(body)
 	case kindRootDoubted, kindRootReached:
@@ -462,17 +466,13 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 	case kindStandby, kindStandbyAgain:
 		w.becomeStandby(from, f, kind == kindStandbyAgain)
 	case kindKnock:
-		if s := w.root.sessions.get(f.peer); s != nil {
-			w.lostByMember(s, f.v6)
-		}
+		w.takeSign(reset.Sign{Device: f.peer, Reason: reset.PathBroken, IsIPv6: f.v6})
 	case kindCheck:
 		if s := w.root.sessions.get(f.peer); s != nil {
 			w.request(request{s: s, v6: f.v6})
 		}
 	case kindRetest:
-		if s := w.root.sessions.get(f.peer); s != nil {
-			w.root.reportSign(reset.PassedOn, s, nil)
-		}
+		w.takeSign(reset.Sign{Device: f.peer, Reason: reset.PassedOn})
 	}
 }
 

@@ -16,7 +16,7 @@ const (
 
 // reopenNAT asks a client of this member to send something, if it has stopped answering, or has no path here although the log says so.
 func (w *worker) reopenNAT(s *session) {
-	if w.root.fenced.Load() || w.around.stepsBack || s.invited.since(w.now) < reopenEvery {
+	if w.root.fenced.Load() || w.around.isWithdrawn || s.invited.since(w.now) < reopenEvery {
 		return
 	}
 	at := s.workingPath(w.now)

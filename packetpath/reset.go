@@ -55,7 +55,8 @@ func newResetter(w *worker, c *checks) *resetter {
 }
 
 func (r *resetter) isIdle() bool {
-	return len(r.attempts) == 0 && r.w.root.resets.Len() == 0 && !r.sweep.isRunning() && !r.w.root.resets.HasSweep()
+	root := r.w.root
+	return len(r.attempts) == 0 && root.resets.Len() == 0 && !r.sweep.isRunning() && !root.resets.HasSweep() && root.signsOut.IsIdle()
 }
 
 // tick goes on with the resets that are running, and begins new ones.
@@ -69,6 +70,7 @@ func (r *resetter) tick() {
 	}
 	r.drain()
 	r.advanceSweep()
+	r.sendMessages()
 }
 
 // drain decides about the signs in the queue, as far as there is room. The rest waits for the next tick.
@@ -108,7 +110,7 @@ func (r *resetter) decide(why reset.Reason, s *session, at *path) {
 	case reset.Begin:
 		r.begin(why, s, at, families)
 	case reset.PassOn:
-		w.notifyReset(member, s.id.Address, reset.PassedOn)
+		w.sendSign(member, reset.Sign{Device: s.id.Address, Reason: reset.PassedOn})
 	case reset.AwaitNext:
 		r.checks.add(reset.SecondOverdue-s.reach.SinceKeepalive(w.now), check{s: s, stopped: at})
 	case reset.Drop, reset.Owe, reset.Spare: // the record has noted it
@@ -118,7 +120,7 @@ func (r *resetter) decide(why reset.Reason, s *session, at *path) {
 // device returns what is known of a device, and the member that has it if that is another one. at may be nil.
 func (r *resetter) device(s *session, at *path) (d reset.Device, other table.MemberID) {
 	w := r.w
-	d = s.reach.Device(w.around.steppedBackMs, w.now)
+	d = s.reach.Device(w.around.withdrawnMs, w.now)
 	switch {
 	case !w.isClient(s):
 		d.Client = reset.NoClient
@@ -156,7 +158,7 @@ func (r *resetter) member(s *session) reset.Member {
 		m.Role = reset.Fenced
 	case w.isOutnumbered():
 		m.Role = reset.Outnumbered
-	case w.around.stepsBack:
+	case w.around.isWithdrawn:
 		m.Role = reset.Withdrawn
 	}
 	return m
@@ -224,6 +226,9 @@ func (r *resetter) advance(a *deviceReset) {
 		return
 	}
 	at := a.offered
+	if other := r.otherFamily(a); other != nil && a.IsAnsweredBy(other.proved.Load()) {
+		a.v6 = !a.v6
+	}
 	if at == nil {
 		at = live(s.family(a.v6), w.now)
 	}
@@ -234,13 +239,31 @@ func (r *resetter) advance(a *deviceReset) {
 	r.do(a, a.Advance(&s.reach, r.describe(s, at), w.now), at)
 }
 
+// otherFamily returns the path on which a device is asked if the first one gives no answer, or nil. That one may be the very path that
+// has broken.
+func (r *resetter) otherFamily(a *deviceReset) *path {
+	at := live(a.s.family(!a.v6), r.w.now)
+	if at == nil || a.offered != nil || a.Families() != reset.Both || a.s.leaves(at, r.w.now) || r.w.root.isClosedFor(at) {
+		return nil
+	}
+	return at
+}
+
+// passToOtherFamily has a device that does not answer here reset by the member that has its other family.
+func (r *resetter) passToOtherFamily(a *deviceReset) {
+	w, device := r.w, a.s.id.Address
+	if member := w.memberOf(device, !a.v6); member != 0 && member != w.root.member && a.Reason().MayBePassedOn() {
+		w.sendSign(member, reset.Sign{Device: device, Reason: reset.PassedOn})
+	}
+}
+
 // mustEnd reports whether nothing more may be sent on a path, because things have changed since the decision. at may be nil.
 func (r *resetter) mustEnd(why reset.Reason, s *session, at *path) bool {
 	w := r.w
 	if at == nil || w.root.fenced.Load() || s.leaves(at, w.now) {
 		return true
 	}
-	if !w.around.stepsBack {
+	if !w.around.isWithdrawn {
 		return false
 	}
 	device, _ := r.device(s, at)
@@ -274,6 +297,9 @@ func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
 	case reset.AskAgain:
 		w.echoAsRelayed(s, at)
 		w.askPastRelay(s, at)
+		if other := r.otherFamily(a); other != nil {
+			w.echoAsRelayed(s, other)
+		}
 	case reset.Send:
 		w.inc(PathResets)
 		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason(), WasSent: true})
@@ -284,6 +310,7 @@ func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
 		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason()})
 		at.missed.Store(max(at.missed.Load(), doubtAfter))
 		r.abortStalled(at)
+		r.passToOtherFamily(a)
 	case reset.Finish: // the last HELLOs were a second ago, so all clients answer an ECHO again
 		w.allowIntroductions(s)
 	}
@@ -307,7 +334,7 @@ func (r *resetter) sendHellos(s *session, at *path, families reset.Families) {
 // abortStalled ends a TCP connection on which a client has answered no ECHO. After an outage, TCP may wait as long again before it
 // repeats what was lost, but the client opens a new connection at once. During the outage the client would miss the abort.
 func (r *resetter) abortStalled(at *path) {
-	if !at.tcp || r.w.around.stepsBack {
+	if !at.tcp || r.w.around.isWithdrawn {
 		return
 	}
 	if tcp, ok := r.w.root.tcp.(interface{ Abort(client netip.AddrPort) }); ok {

@@ -238,3 +238,18 @@ func TestClientThatWasJustTakenIsResetWhenAMemberFails(t *testing.T) {
 		})
 	}
 }
+
+// The path that relays use may be the one that has broken.
+func TestResetTakesTheFamilyThatAnswers(t *testing.T) {
+	inCluster(t, 1, nil, func(l *lab) {
+		l.rescue(nil)
+		hub, user := l.clientAt(0, 1, "192.0.2.7:40000").attach(), l.clientAt(0, 2, "192.0.2.8:40000").attach()
+		l.admitHub(hub, user)
+		user.from("[2001:db8::8]:40000").attach() // relays use this path from now on, but it gives no further answer
+		hub.roam("198.51.100.7:40000")
+		time.Sleep(1500 * time.Millisecond)
+		if external, _ := user.reports(); len(external) == 0 {
+			t.Error("the client is not reset in the family that works")
+		}
+	})
+}

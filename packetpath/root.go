@@ -110,9 +110,10 @@ type Root struct {
 	rootEvents     chan rootEvent     // to the maintenance loop
 	rootMessages   chan rootMessage   // to the maintenance loop
 
-	resets  *reset.Queue[resetTarget] // to the maintenance loop
-	hubs    hubs
-	history reset.History
+	resets   *reset.Queue[resetTarget] // to the maintenance loop
+	signsOut *reset.Outbox             // the same, on their way to other members
+	hubs     hubs
+	history  reset.History
 
 	start     <-chan struct{}                 // see [Options.Start]
 	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
@@ -170,6 +171,7 @@ func New(o Options) *Root {
 	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
 	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
 	r.rootMessages, r.resets = make(chan rootMessage, rootEventQueue), reset.NewQueue[resetTarget]()
+	r.signsOut = reset.NewOutbox()
 	r.around.Store(&surroundings{})
 	r.predictor = newPredictor(o.Prediction)
 	if o.Handoffs != nil && o.Link != nil {

@@ -126,7 +126,7 @@ type mark uint32
 const (
 	markAssumed    mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
 	markHurried                     // its NAT had closed between two keep-alives, when it was last invited
-	markSlowed                      // it was told a long round trip, while this member stepped back
+	markSlowed                      // it was told a long round trip, while this member was withdrawn
 	markCorrected                   // it has been told the true one since
 	markWatched                     // a check waits for its next keepalive
 	markMeasured4                   // the handoff manager is measuring it in IPv4

@@ -73,33 +73,38 @@ func (s *session) askStandbySoon(now int64) {
 
 // notifyStandby sends a message to the standby of a peer, and reports whether the peer has one. at may be nil.
 func (w *worker) notifyStandby(s *session, at *path, kind byte) bool {
-	r := w.root
-	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp {
-		return false
-	}
-	state := r.view.State()
-	if len(state.Members) < 2 || state.Planet == nil || state.Settings.RescueRate == 0 {
-		return false
-	}
-	var rec table.Record
-	if !state.PeerKeyless(s.id.Address, &rec) {
-		return false
-	}
-	v6 := !at.addr.Addr().Is4()
-	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
-		return false
-	}
-	if other, ok := state.Attached(&rec, !v6); ok && other != r.member {
-		return false // that member reaches the peer
-	}
-	s.stood.set(w.now)
-	to := r.successorFor(state, &rec, !v6, v6, r.member)
+	to := w.chooseStandby(s, at)
 	if to == 0 {
 		return false
 	}
 	w.notifyAbout(to, kind, s.familyOf(at))
 	w.sendPartners(to, s)
 	return true
+}
+
+// chooseStandby returns the standby of a peer, or 0, and notes that it is about to get a message. at may be nil.
+func (w *worker) chooseStandby(s *session, at *path) table.MemberID {
+	r := w.root
+	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp {
+		return 0
+	}
+	state := r.view.State()
+	if len(state.Members) < 2 || state.Planet == nil || state.Settings.RescueRate == 0 {
+		return 0
+	}
+	var rec table.Record
+	if !state.PeerKeyless(s.id.Address, &rec) {
+		return 0
+	}
+	v6 := !at.addr.Addr().Is4()
+	if member, ok := state.Attached(&rec, v6); !ok || member != r.member {
+		return 0
+	}
+	if other, ok := state.Attached(&rec, !v6); ok && other != r.member {
+		return 0 // that member reaches the peer
+	}
+	s.stood.set(w.now)
+	return r.successorFor(state, &rec, !v6, v6, r.member)
 }
 
 // becomeStandby makes this member the standby of a peer of another one. If the peer has roamed, its NAT must be opened again.

@@ -30,6 +30,9 @@ type Hearing interface {
 	Overdue() <-chan struct{}
 }
 
+// oneWayHearing is a [Hearing] that notices a link which has failed only towards a member.
+type oneWayHearing interface{ IsDeaf(member uint16) bool }
+
 // silence is what this member knows about another one that it does not hear.
 type silence struct {
 	ticks                int
@@ -48,14 +51,14 @@ func (s silence) isLost() bool {
 // surroundings is what this member hears of other members and other roots. It is newer than the log, and needs no quorum. The maintenance
 // loop publishes it, and it never changes afterwards.
 type surroundings struct {
-	roots         []OtherRoot
-	via           origin           // where another root relays; invalid: nowhere
-	viaRoot       vl1.Address      // that root
-	silent        []table.MemberID // up in the log, but not heard
-	lost          []table.MemberID // those that have been silent for long
-	stepsBack     bool             // clients should prefer any other way, see takeover.go
-	steppedBackMs int64            // when that last began
-	rescues       bool             // this cluster can move the clients of a dead member, so other roots need not
+	roots       []OtherRoot
+	via         origin           // where another root relays; invalid: nowhere
+	viaRoot     vl1.Address      // that root
+	silent      []table.MemberID // up in the log, but not heard or not reached
+	lost        []table.MemberID // those that have been silent for long
+	isWithdrawn bool             // clients should prefer any other way, see takeover.go
+	withdrawnMs int64            // when that last began
+	rescues     bool             // this cluster can move the clients of a dead member, so other roots need not
 }
 
 func (a *surroundings) hears(m table.MemberID) bool { return !slices.Contains(a.silent, m) }
@@ -76,7 +79,7 @@ func (a *surroundings) hasFailedMember(state *fsm.State, self table.MemberID, v6
 
 func (a *surroundings) equal(b *surroundings) bool {
 	sameMembers := slices.Equal(a.silent, b.silent) && slices.Equal(a.lost, b.lost)
-	return sameMembers && a.via == b.via && a.stepsBack == b.stepsBack && a.rescues == b.rescues && slices.Equal(a.roots, b.roots)
+	return sameMembers && a.via == b.via && a.isWithdrawn == b.isWithdrawn && a.rescues == b.rescues && slices.Equal(a.roots, b.roots)
 }
 
 // lookout finds out the surroundings. The maintenance loop owns it.
@@ -90,7 +93,7 @@ type lookout struct {
 // lookAround publishes the surroundings, and asks for the sweeps that their changes need.
 func (w *worker) lookAround(l *lookout, hasClients bool) {
 	r, next := w.root, &l.next
-	if due := w.watchRoots(&l.roots, hasClients); due != sweepNone {
+	if due := w.watchRoots(&l.roots, hasClients); due != noSweep {
 		r.resets.AddSweep(sweepReasons[due])
 	}
 	*next = surroundings{roots: next.roots[:0], silent: next.silent[:0], lost: next.lost[:0]}
@@ -101,13 +104,13 @@ func (w *worker) lookAround(l *lookout, hasClients bool) {
 		next.via, next.viaRoot = o.to, o.Root
 	}
 	inMinority := w.listenToMembers(l)
-	next.stepsBack = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil
-	next.steppedBackMs = w.around.steppedBackMs
-	if next.stepsBack && !w.around.stepsBack {
-		next.steppedBackMs = w.now
+	next.isWithdrawn = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil
+	next.withdrawnMs = w.around.withdrawnMs
+	if next.isWithdrawn && !w.around.isWithdrawn {
+		next.withdrawnMs = w.now
 	}
-	next.rescues = !next.stepsBack && canRescue(r.view.State(), next)
-	relaysAgain := w.around.stepsBack && !next.stepsBack
+	next.rescues = !next.isWithdrawn && canRescue(r.view.State(), next)
+	relaysAgain := w.around.isWithdrawn && !next.isWithdrawn
 	if w.hasReturned(l) || relaysAgain {
 		r.resets.AddSweep(reset.MemberBack)
 	}
@@ -160,6 +163,9 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 		silentFor, ever := r.silence(uint16(m.ID))
 		if !ever || silentFor < memberSilentAfter {
 			delete(l.silentTicks, m.ID)
+			if link, ok := r.hearing.(oneWayHearing); ok && link.IsDeaf(uint16(m.ID)) { // it lives, so only packets must go around
+				l.next.silent = append(l.next.silent, m.ID)
+			}
 			continue
 		}
 		l.silentTicks[m.ID]++
@@ -188,15 +194,15 @@ func othersUp(state *fsm.State, self table.MemberID) (n int) {
 	return n
 }
 
-// isOutnumbered reports whether this member steps back, and the members that it does not hear are more than half of those that are up.
+// isOutnumbered reports whether this member is withdrawn, and the members that it does not hear are more than half of those that are up.
 // If they live, they take its clients.
 func (w *worker) isOutnumbered() bool {
 	up := 1 + othersUp(w.root.view.State(), w.root.member)
-	return w.around.stepsBack && 2*len(w.around.silent) > up
+	return w.around.isWithdrawn && 2*len(w.around.silent) > up
 }
 
 // mayBeCutOff reports whether the other root has fallen silent together with all other members. The verdict on that root takes a moment
-// longer. Until then this member does not step back, and its offer would take a device that it cannot serve from a member that lives.
+// longer. Until then this member does not withdraw, and its offer would take a device that it cannot serve from a member that lives.
 func mayBeCutOff(othersUp int, around *surroundings, rootAnsweredMs, now int64) bool {
 	return len(around.silent) >= othersUp && around.hasOtherRoot() && now-rootAnsweredMs > memberSilentAfter.Milliseconds()
 }

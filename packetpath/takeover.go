@@ -14,22 +14,17 @@ import (
 //
 // The client makes the choice, from what it reaches. So a wrong verdict costs a few packets and moves nobody, and the roots need not agree.
 //
-// A member that answers but cannot relay would pass the client's test. So it steps back when another root accuses it of that, or when it
+// A member that answers but cannot relay would pass the client's test. So it withdraws when another root accuses it of that, or when it
 // hears neither another root nor a majority of its cluster. It then sends its packets as if they were relayed, which revives no path, and
 // claims a long round trip (latency.go). Clients that reach nothing else keep it.
 
-// sweepKind is which clients the state of the other roots has reset. A greater kind includes the lesser.
-type sweepKind uint8
+// noSweep is the scope if the other roots give no cause for a sweep.
+const noSweep = reset.OneDevice
 
-const (
-	sweepNone   sweepKind = iota
-	sweepOld              // clients before 1.10.3: they use any member, so no root knows whether a dead one affects them
-	sweepStrays           // those that may relay through another root or member
-	sweepAll
-	sweepKinds
-)
-
-var sweepReasons = [sweepKinds]reset.Reason{sweepOld: reset.RootMemberFailed, sweepStrays: reset.RootFailed, sweepAll: reset.RootBack}
+// sweepReasons are the reasons for the sweeps that the other roots cause.
+var sweepReasons = [reset.ScopeCount]reset.Reason{
+	reset.OldClients: reset.RootMemberFailed, reset.Unattached: reset.RootFailed, reset.AllDevices: reset.RootBack,
+}
 
 // isClient reports whether a peer is a device that may use this root.
 func (w *worker) isClient(s *session) bool {
@@ -57,7 +52,7 @@ func (w *worker) reclaim(s *session, asked *path) {
 	}
 }
 
-// revivesPath reports whether a packet must go out as a direct one, even while this member steps back. Without the answer to its HELLO, a
+// revivesPath reports whether a packet must go out as a direct one, even while this member is withdrawn. Without the answer to its HELLO, a
 // client that reaches nothing else would lose its last path.
 func revivesPath(p vl1.Packet) bool {
 	inRe, _, _, err := vl1.DecodeOK(p)
@@ -68,4 +63,4 @@ func revivesPath(p vl1.Packet) bool {
 func (r *Root) TakesOver() bool { return r.view.State().Settings.RescueRate != 0 }
 
 // StepsBack reports whether this member makes its clients prefer any other member or root, because it cannot relay to all devices.
-func (r *Root) StepsBack() bool { return r.around.Load().stepsBack }
+func (r *Root) StepsBack() bool { return r.around.Load().isWithdrawn }

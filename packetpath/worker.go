@@ -246,7 +246,7 @@ func (w *worker) seal(to origin, s *session, p vl1.Packet) uint64 {
 		w.inc(HandoffMuted)
 		return 0
 	}
-	if w.around.stepsBack && !w.manager && !revivesPath(p) {
+	if w.around.isWithdrawn && !w.manager && !revivesPath(p) {
 		p.SetHops(1)
 	}
 	return w.sealWith(to, &s.key, w.suiteFor(s), p)

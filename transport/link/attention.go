@@ -180,3 +180,9 @@ func (l *Link) Witnessed(member uint16) bool {
 	m := l.members.Load().get(member)
 	return m != nil && m.witnessed.Load() > 0 && l.now()-m.witnessed.Load() < l.intervals(heardFor)
 }
+
+// IsDeaf reports whether a member answers no probes, by UDP or by TCP. It may still be heard, because a link can fail in one direction.
+func (l *Link) IsDeaf(member uint16) bool {
+	m := l.members.Load().get(member)
+	return m != nil && m.deaf.Load()
+}

@@ -52,6 +52,7 @@ type member struct {
 	udpUnsure atomic.Bool             // our datagrams may not arrive: echoes return by TCP too
 	excused   atomic.Int64            // link's clock until which its silence does not count
 	witnessed atomic.Int64            // link's clock when another member last heard it; 0: none has said so
+	deaf      atomic.Bool             // see [Link.IsDeaf]
 	relayed   atomic.Bool             // a packet was relayed to it since the last turn
 
 	// These belong to the maintenance loop.
@@ -241,6 +242,7 @@ func (m *member) steer(now int64) {
 		detour = m.stream.Load()
 	}
 	m.detour.Store(detour)
+	m.deaf.Store(is == broken && best != nil && best.hasWorked() && (detour == nil || detour.isStalled()))
 	m.diagnose(now, is)
 }
 

@@ -161,6 +161,13 @@ func (p *path) mayBeLoss() bool {
 	return p.echoAt > 0 && !p.history().Failed(lostProbes, mostProbes)
 }
 
+// hasWorked reports whether any probe was answered.
+func (p *path) hasWorked() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.echoAt > 0
+}
+
 // settled reports whether the path works, its last probe was answered, and its size needs no probes.
 func (p *path) settled(now int64) bool {
 	p.mu.Lock()

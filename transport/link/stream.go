@@ -192,6 +192,13 @@ func (m *member) beat(now int64) {
 	}
 }
 
+// isStalled reports whether two probes of the stream have had no answer, besides the last one, whose answer may be on its way.
+func (s *stream) isStalled() bool {
+	s.trip.mu.Lock()
+	defer s.trip.mu.Unlock()
+	return s.trip.history().Missed() > 2
+}
+
 // read handles frames until the connection ends.
 func (s *stream) read() error {
 	l := s.member.link

@@ -140,6 +140,31 @@ func TestBlockedUDP(t *testing.T) {
 }
 
 // Members between which UDP never works relay by TCP from the start.
+func TestLinkThatFailsInOneDirection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, a, _ := streamed(t)
+		from, to := v4(1).Addr(), v4(2).Addr()
+		isDeafAfter := func(d time.Duration) bool {
+			time.Sleep(d)
+			return a.IsDeaf(2)
+		}
+		m.net.SetFate(func(source, _ netip.AddrPort, _ []byte) udptest.Fate {
+			return udptest.Fate{Drop: source.Addr() == from}
+		})
+		if isDeafAfter(10 * time.Second) {
+			t.Error("the member counts as deaf, although TCP reaches it")
+		}
+		m.tcp.Cut(from, to)
+		if !isDeafAfter(4 * time.Second) {
+			t.Error("the member does not count as deaf, although nothing reaches it")
+		}
+		m.net.SetFate(nil)
+		if isDeafAfter(5 * time.Second) {
+			t.Error("the member counts as deaf, although UDP reaches it again")
+		}
+	})
+}
+
 func TestNeverUDP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t)

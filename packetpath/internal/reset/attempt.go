@@ -81,6 +81,11 @@ func (a *Attempt) Families() Families { return a.families }
 // IsRunning reports whether a packet waits for its answer.
 func (a *Attempt) IsRunning() bool { return a.state != idle }
 
+// IsAnsweredBy reports whether the attempt waits for the answer to an ECHO, and one that was sent at a time will do.
+func (a *Attempt) IsAnsweredBy(provedMs int64) bool {
+	return a.state == asking && provedMs >= a.beganMs
+}
+
 // IsOver reports whether the attempt can be forgotten.
 func (a *Attempt) IsOver(now int64) bool {
 	return a.state == idle && a.waiting == 0 && now >= a.pausedUntilMs
@@ -149,7 +154,7 @@ func (a *Attempt) Advance(record *Record, p Path, now int64) Step {
 	switch {
 	case a.state == idle:
 		return Wait
-	case a.state == asking && p.ProvedMs >= a.beganMs && !p.MayBeClosed:
+	case a.IsAnsweredBy(p.ProvedMs) && !p.MayBeClosed:
 		a.serve(record, 0)
 		return a.beginSending(now)
 	case now-a.sentMs < RetryAfter:

@@ -7,7 +7,7 @@
 //
 // A reset takes this way:
 //
-//  1. The packet path sees a sign, and adds the device to the [Queue] with a [Reason].
+//  1. The packet path sees a sign, and adds the device to the [Queue] with a [Reason]. The [Outbox] brings it to another member.
 //  2. [Decide] compares what is known of the [Device] and of the [Member] with the [Rule] of that reason.
 //  3. An [Attempt] says which packets are due, until the device has answered or the tries are used up.
 //  4. A reason that must be answered stays in the device's [Record] until then.

@@ -101,6 +101,7 @@ const (
 	OldClients       // those before 1.10.3, which use any member
 	Unattached       // those whose keepalives do not come here, so they may relay through another member or root
 	AllDevices
+	ScopeCount
 )
 
 // Rule is all that depends on a reason, but for its conditions in [Decide].
@@ -237,6 +238,9 @@ func (r Reason) String() string { return rules[r].Name }
 
 // IsSweep reports whether the reason comes from a sweep.
 func (r Reason) IsSweep() bool { return rules[r].Scope != OneDevice || r == TurnedAway }
+
+// MayBePassedOn reports whether a second member should try if the device does not answer the first. Each member makes its own sweeps.
+func (r Reason) MayBePassedOn() bool { return rules[r].IsOwed && !r.IsSweep() && r != PassedOn }
 
 // ReasonOf returns the reason with a number that another member has sent. A later version may know more reasons.
 func ReasonOf(number byte) Reason {
