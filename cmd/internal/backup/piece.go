@@ -100,7 +100,11 @@ func ofEpoch(all []piece, epoch string) []piece {
 }
 
 func (p *piece) write(ctx context.Context, s agent.Store, key records.Key, changes []change) error {
-	var text []byte
+	size := 0
+	for i := range changes {
+		size += changes[i].Size()
+	}
+	text := make([]byte, 0, size)
 	for i := range changes {
 		text = changes[i].Append(text)
 	}
