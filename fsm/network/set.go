@@ -23,6 +23,8 @@ type Set struct {
 	waiting  ordered.Tree[orderItem] // pending devices of each network, by Seen
 	admitted ordered.Tree[admission] // devices that are authorized anywhere
 	named    ordered.Tree[nameItem]
+	classes  ordered.Tree[classSize]
+	classed  ordered.Tree[classMember]
 
 	admissions Admissions
 

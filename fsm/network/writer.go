@@ -46,7 +46,7 @@ func NewWriter(from *Set) *Writer {
 		s := *from
 		s.networks, s.devices, s.holders = ordered.Fork(s.networks), ordered.Fork(s.devices), ordered.Fork(s.holders)
 		s.changes, s.waiting, s.admitted = ordered.Fork(s.changes), ordered.Fork(s.waiting), ordered.Fork(s.admitted)
-		s.named = ordered.Fork(s.named)
+		s.named, s.classes, s.classed = ordered.Fork(s.named), ordered.Fork(s.classes), ordered.Fork(s.classed)
 		s.revocations = slices.Clip(s.revocations) // append would write to the room behind the slice
 		return &Writer{s: s}
 	}
@@ -54,7 +54,7 @@ func NewWriter(from *Set) *Writer {
 		admissions: Admissions{new(byte)},
 		networks:   ordered.New(degree, byNetwork), devices: ordered.New(degree, byDevice), holders: ordered.New(degree, byIP),
 		changes: ordered.New(degree, byOrder), waiting: ordered.New(degree, byOrder), admitted: ordered.New(degree, byAddress),
-		named: ordered.New(degree, byName),
+		named: ordered.New(degree, byName), classes: ordered.New(degree, byClass), classed: ordered.New(degree, byMember),
 	}}
 }
 
@@ -63,7 +63,7 @@ func (s *Set) clone() Set {
 	c := *s
 	c.networks, c.devices, c.holders = ordered.Clone(s.networks), ordered.Clone(s.devices), ordered.Clone(s.holders)
 	c.changes, c.waiting, c.admitted = ordered.Clone(s.changes), ordered.Clone(s.waiting), ordered.Clone(s.admitted)
-	c.named = ordered.Clone(s.named)
+	c.named, c.classes, c.classed = ordered.Clone(s.named), ordered.Clone(s.classes), ordered.Clone(s.classed)
 	return c
 }
 
@@ -169,6 +169,7 @@ func (w *Writer) putDevice(d *Device) {
 	}
 	w.link(d)
 	w.indexName(old, d)
+	w.indexClass(old, d)
 	w.count(old, d)
 	w.touch()
 }
@@ -177,6 +178,7 @@ func (w *Writer) drop(d *Device) {
 	w.unlink(d)
 	w.s.devices.Delete(deviceItem{network: d.Network, address: d.Address})
 	w.indexName(d, nil)
+	w.indexClass(d, nil)
 	w.count(d, nil)
 	if len(d.Addresses) > 0 {
 		w.released(d.Network)
