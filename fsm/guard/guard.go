@@ -251,7 +251,7 @@ func keepingOut(set *network.Set, commands []fsm.Command) []fsm.Command {
 				return false
 			}
 			d, known := set.Device(c.To.Network, c.To.Address)
-			return known && !d.ShutOut()
+			return !known || !d.ShutOut()
 		}
 		if !isDevices || !slices.ContainsFunc(devices.DeviceChanges, needsBond) {
 			continue

@@ -103,6 +103,15 @@ func TestBlockOvertakesAnAuthorization(t *testing.T) {
 	}
 }
 
+func TestBlockOvertakesTheAuthorizationOfAnUnknownDevice(t *testing.T) {
+	m := newMember(t, keepBlocked)
+	m.apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Forget: true, To: *m.laptop()}}})
+	m.missed = setting(network.DeviceAuthorized|network.DeviceRefuse, network.Device{})
+	if err := m.change(t.Context(), authorizing(true)); !errors.Is(err, errBlocked) || m.laptop().Authorized {
+		t.Errorf("got %v, and authorized is %v", err, m.laptop().Authorized)
+	}
+}
+
 func TestOldViewRefusesNothing(t *testing.T) {
 	m := newMember(t, keepBlocked)
 	m.apply(authorizing(false))
