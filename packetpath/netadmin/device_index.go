@@ -2,11 +2,16 @@ package netadmin
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 var _ admin.DeviceIndex = (*Service)(nil)
@@ -18,16 +23,45 @@ func (svc *Service) DeviceNames(_ context.Context, id vl2.NetworkID) ([]admin.De
 	if !ok {
 		return nil, NotFound(id)
 	}
-	checksRevisions := state.Feature() >= fsm.KindRequest.Level()
 	names := make([]admin.DeviceName, 0, n.Devices)
 	for d := range state.Networks.Devices(id) {
-		name := admin.DeviceName{Address: d.Address, Name: d.Name}
-		if checksRevisions {
-			name.Revision = d.Revision
-		}
-		names = append(names, name)
+		names = append(names, deviceName(state, d))
 	}
 	return names, nil
+}
+
+// DeviceNamesLike returns the devices that may have one of some ASCII texts as their name, and up to two whose address begins with it.
+func (svc *Service) DeviceNamesLike(id vl2.NetworkID, texts []string) (names []admin.DeviceName) {
+	state, found := svc.view.State(), map[vl1.Address]*network.Device{}
+	for _, text := range texts {
+		for d := range state.Networks.CalledLike(id, policy.Fold(text)) {
+			found[d.Address] = d
+		}
+		first, last, err := vl1.ParseAddressRange(strings.TrimSpace(text))
+		if err != nil {
+			continue
+		}
+		count := 0
+		for d := range state.Networks.DevicesFrom(id, first) {
+			if d.Address > last || count == 2 {
+				break
+			}
+			found[d.Address] = d
+			count++
+		}
+	}
+	for _, a := range slices.Sorted(maps.Keys(found)) {
+		names = append(names, deviceName(state, found[a]))
+	}
+	return names
+}
+
+func deviceName(state *fsm.State, d *network.Device) admin.DeviceName {
+	name := admin.DeviceName{Address: d.Address, Name: d.Name}
+	if state.Feature() >= fsm.KindRequest.Level() {
+		name.Revision = d.Revision
+	}
+	return name
 }
 
 // DevicesLater implements [admin.DeviceIndex].

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
+	"unicode"
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -95,11 +97,7 @@ func (r *commandRun) changeDevices(ctx context.Context) error {
 	var refusal error
 	for {
 		index := r.client.deviceIndex()
-		known, err := index.DeviceNames(ctx, r.Before.ID)
-		if err != nil {
-			return err
-		}
-		found, err := matchDevices(known, r.q.Devices.Names, r.q.Devices.Lists)
+		found, err := resolveDevices(ctx, index, r.Before.ID, r.q.Devices.Names, r.q.Devices.Lists)
 		switch {
 		case err != nil:
 			return err
@@ -139,6 +137,35 @@ type DeviceIndex interface {
 	// DevicesLater reads the devices of a change, and begins to ask when they were last seen. The function that it returns waits for the
 	// answers. An unknown device has nothing but its address.
 	DevicesLater(ctx context.Context, q *DeviceChanges) func() []Device
+}
+
+// nameIndex is implemented by a [DeviceIndex] that finds a name without reading all devices.
+type nameIndex interface {
+	// DeviceNamesLike returns the devices that may have one of some ASCII texts as their name, and up to two whose address begins with it.
+	DeviceNamesLike(id vl2.NetworkID, texts []string) []DeviceName
+}
+
+// resolveDevices is [matchDevices] in a network. It tries the index of names first. An error needs all devices, for its hint.
+func resolveDevices(ctx context.Context, index DeviceIndex, id vl2.NetworkID, texts []string, lists bool) ([]DeviceName, error) {
+	const mostLookups = 64 // each reads all names that are not ASCII
+	words := slices.Clone(texts)
+	for _, text := range texts {
+		for _, item := range SplitList(text) {
+			words = append(append(words, item), strings.Fields(item)...)
+		}
+	}
+	words = slices.Compact(words)
+	isASCII := !strings.ContainsFunc(strings.Join(texts, ""), func(c rune) bool { return c > unicode.MaxASCII })
+	if names, ok := index.(nameIndex); ok && isASCII && len(words) <= mostLookups {
+		if found, err := matchDevices(names.DeviceNamesLike(id, words), texts, lists); err == nil {
+			return found, nil
+		}
+	}
+	known, err := index.DeviceNames(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return matchDevices(known, texts, lists)
 }
 
 // deviceIndex returns the index of the source, or else one that lists the whole network.

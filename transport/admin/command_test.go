@@ -103,6 +103,33 @@ func rename(ctx context.Context, c *Client, device, name string) (*CommandResult
 	return c.RunNetworkCommand(ctx, &NetworkCommand{Network: "home", Devices: q})
 }
 
+// indexedMember counts how often all names are read.
+type indexedMember struct {
+	*namingMember
+	fullReads int
+}
+
+func (m *indexedMember) DeviceNames(ctx context.Context, id vl2.NetworkID) ([]DeviceName, error) {
+	m.fullReads++
+	return m.namingMember.DeviceNames(ctx, id)
+}
+
+func (m *indexedMember) DeviceNamesLike(_ vl2.NetworkID, texts []string) []DeviceName {
+	return slices.DeleteFunc(slices.Clone(m.devices), func(d DeviceName) bool { return !slices.Contains(texts, d.Name) })
+}
+
+func TestOnlyAMistakeReadsAllNames(t *testing.T) {
+	m := &indexedMember{namingMember: newNamingMember()}
+	found, err := resolveDevices(t.Context(), m, 1, []string{"laptop, phone", "bb00000001"}, true)
+	if len(found) != 3 || err != nil || m.fullReads != 0 {
+		t.Errorf("got %v and %v after %d reads", found, err, m.fullReads)
+	}
+	_, err = resolveDevices(t.Context(), m, 1, []string{"laptpo"}, true)
+	if e, ok := errors.AsType[*Error](err); !ok || !strings.Contains(e.Hint, "laptop") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestCommandFollowsANameThatMoves(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile []string // the new names of both devices
