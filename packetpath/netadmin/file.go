@@ -63,6 +63,9 @@ func (svc *Service) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*ad
 			if len(p.commands) > 0 {
 				p.answer.Effects = append(request.Effects(), p.undecidedEffects(p.after)...)
 			}
+			if slices.ContainsFunc(p.answer.Effects, func(e admin.Effect) bool { return !e.Minor }) {
+				p.answer.Plan += "-" + planOf(p.answer.Effects) // the same differences can let other devices gain
+			}
 			p.answer.Effects = append(p.answer.Effects, svc.newOldClients(ctx, state.Networks, p.after.Networks, p.id)...)
 		}
 		attempt := admin.AttemptOf(ctx)

@@ -25,7 +25,8 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 	if err != nil {
 		return nil, &admin.Error{Status: http.StatusBadRequest, What: what, Why: err.Error()}
 	}
-	request := &guard.Request{Way: guard.Table, Readmit: q.Readmit}
+	ofJudge, ofTable, _ := strings.Cut(q.Plan, "-")
+	request := &guard.Request{Way: guard.Table, Readmit: q.Readmit, Plan: ofJudge}
 	ctx = guard.With(ctx, request)
 	var planned *tableImport
 	var plannedFor *fsm.State
@@ -37,6 +38,9 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 		planned, plannedFor = planImport(state.Networks, n.Network, tableFor(state, table), q.Readmit), state
 		if len(planned.mistakes) > 0 {
 			return nil, badRows(what, planned.mistakes)
+		}
+		if q.Plan != "" && len(planned.edits) > 0 && ofTable != planOf(planned.effects()) { // a repeated request has no edits
+			return nil, otherEffects()
 		}
 		commands, err := svc.withOwners(ctx, state, deviceCommands(planned.changes(), nil), n.ID, planned.owners)
 		if refused, ok := errors.AsType[*OwnerError](err); ok {
@@ -57,7 +61,9 @@ func (svc *Service) ImportDevices(ctx context.Context, q *admin.DeviceImport) (*
 	}
 	answer := planned.counts()
 	answer.Devices = planned.describe(r.After.Networks)
-	answer.Effects = append(planned.effects(), request.Effects()...)
+	own, judged := planned.effects(), request.Effects()
+	answer.Effects = slices.Concat(own, judged)
+	answer.Plan = planOf(judged) + "-" + planOf(own)
 	return answer, nil
 }
 

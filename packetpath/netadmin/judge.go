@@ -217,8 +217,12 @@ func (r *review) checkPlan() guard.Finding {
 	if r.Request.Plan == "" || r.Request.Plan == planOf(r.told) {
 		return guard.Finding{}
 	}
-	return refuse("the network was changed after the warnings were shown, and this change would now have other effects; nothing was changed",
-		"make the change again to see them")
+	return guard.Finding{Refusal: otherEffects()}
+}
+
+func otherEffects() error {
+	const why = "the network was changed after the warnings were shown, and this change would now have other effects; nothing was changed"
+	return admin.Refuse("", why, "make the change again to see them")
 }
 
 // planOf identifies the effects for which an operator is asked.

@@ -22,7 +22,9 @@ type DeviceImport struct {
 	Network vl2.NetworkID `path:"id"`
 	DryRun  bool          `query:"dry_run"`
 	Readmit bool          `query:"readmit"` // authorize devices that an operator has shut out, too
-	File    []byte        `body:"a [table of devices](device-tables.md), as a spreadsheet saves it"`
+	// Plan is [ImportedDevices.Plan] of a dry run. The import is refused if it would now have other effects. Empty: any.
+	Plan string `query:"plan"`
+	File []byte `body:"a [table of devices](device-tables.md), as a spreadsheet saves it"`
 }
 
 func (q *DeviceImport) preview() bool { return q.DryRun }
@@ -38,6 +40,7 @@ type ImportedDevices struct {
 	// Devices are the first [MaxImportedListed] of the changed and added devices. Changed ones come first.
 	Devices []ImportedDevice `json:"devices"`
 	Effects []Effect         `json:"effects,omitempty"`
+	Plan    string           `json:"plan,omitempty"` // identifies the effects
 }
 
 // MaxImportedListed is the largest length of [ImportedDevices.Devices].

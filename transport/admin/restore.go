@@ -23,7 +23,8 @@ type RestoreOptions struct {
 	Alone bool `query:"alone"` // even if no other root of the planet can serve the clients
 	// Readmit authorizes devices again that were deauthorized after the archive was saved.
 	Readmit bool `query:"readmit"`
-	// Forgotten authorizes devices again that were forgotten after the archive was saved. Blocked ones stay blocked.
+	// Forgotten authorizes devices again that were forgotten after the archive was saved. Blocked ones stay blocked, unless they
+	// were forgotten, too.
 	Forgotten bool `query:"forgotten"`
 }
 

@@ -86,6 +86,7 @@ func importDevices(ctx context.Context, e *env, q admin.DeviceImport) error {
 		if err := e.confirmEffects(preview.Effects); err != nil {
 			return err
 		}
+		q.Plan = preview.Plan
 	}
 	done, err := send(false, "importing")
 	if err != nil {
