@@ -34,6 +34,65 @@ func (a *ACL) RenamedTests(tests []string, name, word string) []string {
 	return renamed
 }
 
+// RenamedPerson returns the text of the policy and its tests with the new name of a person, also in declared groups and among the future
+// people. With keepFormer, the new name follows the former one in each list. A policy of feature level 5 has no people.
+func (a *ACL) RenamedPerson(text string, tests []string, former, name string, keepFormer bool) (string, []string) {
+	if a.level5 != nil {
+		return text, tests
+	}
+	word := personOf(name)
+	if !isMailAddress(word) {
+		word = ownerPrefix + `="` + word + `"`
+	}
+	rename := func(text string, d *Document) string {
+		found := d.tokensOf(personOf(former))
+		if len(found) == 0 {
+			return text
+		}
+		lines := strings.Split(lineEnds.Replace(text), "\n")
+		for _, t := range found {
+			m := Mention{Word: Word{Text: t.text}, Place: t.Place, quoted: t.literal}
+			line := []rune(lines[t.Line-1])
+			start, end := m.span(line)
+			if keepFormer {
+				lines[t.Line-1] = string(line[:end]) + ", " + word + string(line[end:])
+			} else {
+				lines[t.Line-1] = string(line[:start]) + word + string(line[end:])
+			}
+		}
+		return strings.Join(lines, "\n")
+	}
+	renamed := slices.Clone(tests)
+	for i, test := range tests {
+		if clauses, err := readTest(test); err == nil {
+			renamed[i] = rename(test, &Document{clauses: clauses})
+		}
+	}
+	return rename(text, a.document), renamed
+}
+
+// tokensOf returns each place with the name of a person, the last first.
+func (d *Document) tokensOf(person string) []token {
+	all := slices.Clone(d.futurePeople)
+	for i := range d.definitions {
+		if def := &d.definitions[i]; def.kind == "group" {
+			names, _ := def.body.names() // it was read before
+			all = append(all, names...)
+		}
+	}
+	for i := range d.clauses {
+		c := &d.clauses[i]
+		words := slices.Concat(c.from.names, c.from.except, c.to.names, c.to.except, c.through)
+		all = append(all, slices.DeleteFunc(words, func(t token) bool { return t.quoted })...) // those are devices
+	}
+	all = slices.DeleteFunc(all, func(t token) bool {
+		named, err := readPerson(&t)
+		return err != nil || named != person
+	})
+	slices.SortFunc(all, func(x, y token) int { return cmp.Or(y.Line-x.Line, y.Column-x.Column) })
+	return slices.CompactFunc(all, func(x, y token) bool { return x.Place == y.Place })
+}
+
 // mentionsOf returns each place with the name of a device, the last first. So replacing one does not move the next.
 func (a *ACL) mentionsOf(name string) (found []*Mention) {
 	for m := range a.Mentions {
@@ -47,8 +106,15 @@ func (a *ACL) mentionsOf(name string) (found []*Mention) {
 
 // replace returns the line of a mention with a word in its place.
 func (m *Mention) replace(line, word string) string {
-	text, start := []rune(line), m.Column-1
-	parts, end := len(strings.Fields(m.Text)), start
+	text := []rune(line)
+	start, end := m.span(text)
+	return string(text[:start]) + word + string(text[end:])
+}
+
+// span returns where a mention begins and ends in its line.
+func (m *Mention) span(text []rune) (start, end int) {
+	start, end = m.Column-1, m.Column-1
+	parts := len(strings.Fields(m.Text))
 	if m.quoted {
 		parts = 1
 	}
@@ -62,5 +128,5 @@ func (m *Mention) replace(line, word string) string {
 	if text[end-1] == '.' && !strings.HasSuffix(m.Text, ".") { // the full stop of the sentence
 		end--
 	}
-	return string(text[:start]) + word + string(text[end:])
+	return start, end
 }

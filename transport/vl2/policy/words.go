@@ -151,6 +151,9 @@ func personOf(owner string) string {
 	return strings.ToLower(owner)
 }
 
+// SamePerson reports whether words take two owners for one person.
+func SamePerson(a, b string) bool { return personOf(a) == personOf(b) }
+
 const groupPrefix = "group"
 
 // GroupOf reads group=NAME. The name keeps its case, because providers tell groups apart by it.
@@ -281,6 +284,14 @@ func covers(outer, inner netip.Prefix) bool {
 
 // IsName reports whether the word is the name or the address of a device.
 func (w *Word) IsName() bool { return w.Kind == Named || w.Kind == Addressed }
+
+// People returns the people whose devices the word stands for.
+func (w *Word) People() []string {
+	if w.Kind == Owned {
+		return []string{w.Name}
+	}
+	return slices.Sorted(maps.Keys(w.people))
+}
 
 // Routed reports whether the word stands for machines behind gateways.
 func (w *Word) Routed() bool { return w.Kind == Ranged || w.Kind == Internet }
