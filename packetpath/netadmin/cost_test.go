@@ -51,26 +51,25 @@ func newLargeNetwork(tb testing.TB, devices int) *largeNetwork {
 
 // changesOfOneDevice have the change for each round.
 var changesOfOneDevice = []struct {
-	name     string
-	readsAll bool // the answer lists whom the device can now reach
-	change   func(l *largeNetwork, c *admin.DeviceChange)
+	name   string
+	change func(l *largeNetwork, c *admin.DeviceChange)
 }{
-	{"rename", false, func(l *largeNetwork, c *admin.DeviceChange) {
+	{"rename", func(l *largeNetwork, c *admin.DeviceChange) {
 		c.Address, c.Name = scattered(7), fmt.Sprint("laptop-", l.round)
 		c.Mark(&c.Name)
 	}},
-	{"block and authorize", false, func(l *largeNetwork, c *admin.DeviceChange) {
+	{"block and authorize", func(l *largeNetwork, c *admin.DeviceChange) {
 		c.Address, c.Authorized = scattered(8), l.round%2 == 0
 		c.Mark(&c.Authorized)
 	}},
-	{"add and forget", false, func(l *largeNetwork, c *admin.DeviceChange) {
+	{"add and forget", func(l *largeNetwork, c *admin.DeviceChange) {
 		c.Address, c.Forget = 0xbb00000001, l.round%2 == 0
 		if !c.Forget {
 			c.Name, c.Authorized = "phone", true
 			c.Mark(&c.Name, &c.Authorized)
 		}
 	}},
-	{"tag", true, func(l *largeNetwork, c *admin.DeviceChange) {
+	{"tag", func(l *largeNetwork, c *admin.DeviceChange) {
 		tag, _ := l.n.ParseTag([]string{"role=guest", "role=admin"}[l.round%2]) // the policy declares both
 		c.Address, c.Tags = scattered(9+l.round%3), []admin.DeviceTag{tag}
 		c.Mark(&c.Tags)
@@ -110,10 +109,8 @@ func TestChangeOfOneDeviceReadsFewOthers(t *testing.T) {
 			l.round = 0
 			return testing.AllocsPerRun(9, func() { l.changeOne(t, kind.change) })
 		}
-		if !kind.readsAll {
-			if few, many := cost(small), cost(large); many > 2*few {
-				t.Errorf("%s: %.0f allocations beside 3000 devices, and %.0f beside 20", kind.name, many, few)
-			}
+		if few, many := cost(small), cost(large); many > 2*few {
+			t.Errorf("%s: %.0f allocations beside 3000 devices, and %.0f beside 20", kind.name, many, few)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func effectsOf(before, after *network.Set, c *changedNetwork) []admin.Effect {
 	}
 	changed := c.remaining()
 	compared, settled := slices.Values(changed), after
-	if old.Network != n.Network && old.BasisOf(addressing) != n.BasisOf(addressing) {
+	if differIn(old, n, addressing) {
 		settled = after.Settled(id)
 		compared = settled.Devices(id)
 	}
@@ -65,7 +65,7 @@ func effectsOf(before, after *network.Set, c *changedNetwork) []admin.Effect {
 	list.addServices(before, after, old, n)
 	list.addPolicy(before, after, old, n, c.devices)
 	if c.mayAffectTests(before, after) {
-		list.addTests(before, after, id)
+		list.addTests(c.brokenTests(before, after))
 	}
 	list.addNames(before, after, id, changed)
 	return list.finish()

@@ -25,7 +25,7 @@ func (l *effectList) addPolicy(before, after *network.Set, old, n *network.Entry
 	if n.Policy == "" {
 		l.addf("policy-replaced", "", "the rules replace the policy of the network")
 	}
-	differs := old.Network != n.Network && old.BasisOf(PolicyMeaning) != n.BasisOf(PolicyMeaning)
+	differs := differIn(old, n, PolicyMeaning)
 	p, _ := reach.Policy(n.Network) // it is a flaw
 	if p == nil {
 		return
@@ -209,51 +209,43 @@ type census struct {
 	deviceNames
 	n *network.Network
 
-	read   vl1.Address // the devices below it are in groups and tagged
 	groups map[string]bool
 	tagged map[vl2.Tag]*policy.Device // one holder of each value
 }
 
-// readUntil reads further devices until a condition on the groups and tags holds, and reports whether it does.
-func (c *census) readUntil(holds func() bool) bool {
-	if c.groups == nil {
-		c.groups, c.tagged = map[string]bool{}, map[vl2.Tag]*policy.Device{}
-		for _, t := range c.n.ServiceTags {
-			c.tagged[t] = reach.Root(c.n)
-		}
+// read fills in the groups and the tags, from one device of each class.
+func (c *census) read() *census {
+	if c.groups != nil {
+		return c
 	}
-	if holds() {
-		return true
+	c.groups, c.tagged = map[string]bool{}, map[vl2.Tag]*policy.Device{}
+	for _, t := range c.n.ServiceTags {
+		c.tagged[t] = reach.Root(c.n)
 	}
-	for d := range c.set.DevicesFrom(c.id, c.read) {
-		c.read = d.Address + 1
-		known := len(c.groups) + len(c.tagged)
-		for _, t := range d.Tags {
-			if c.tagged[t] == nil {
+	for class := range c.set.Classes(c.id) {
+		for d := range class.Devices() {
+			for _, t := range d.Tags {
 				c.tagged[t] = reach.Device(d)
 			}
-		}
-		for _, group := range d.Groups() {
-			c.groups[group] = true
-		}
-		if len(c.groups)+len(c.tagged) > known && holds() {
-			return true
+			for _, group := range d.Groups() {
+				c.groups[group] = true
+			}
+			break
 		}
 	}
-	return false
+	return c
 }
 
 func (c *census) misfit(words *policy.Network, w *policy.Word) (kind, text string) {
 	called := c.called(w.Text)
-	isHeld := func() bool { return slices.ContainsFunc(slices.Collect(maps.Values(c.tagged)), w.Means) }
 	other := slices.IndexFunc(called, func(d *network.Device) bool { return !w.Means(reach.Device(d)) })
 	switch {
 	case other >= 0:
 		const text = "%s does not mean the device with this name, because it has another meaning: write %s for that device"
 		return "policy-not-meant", fmt.Sprintf(text, w.Text, called[other].Address)
-	case w.Kind == policy.Grouped && !c.readUntil(func() bool { return c.groups[w.Name] }):
+	case w.Kind == policy.Grouped && !c.read().groups[w.Name]:
 		return "policy-nobody", fmt.Sprintf("no device is known to be in group %s; a person's groups count from their next sign-in", w.Name)
-	case w.Kind == policy.Tagged && !c.readUntil(isHeld):
+	case w.Kind == policy.Tagged && !slices.ContainsFunc(slices.Collect(maps.Values(c.read().tagged)), w.Means):
 		return "policy-nobody", fmt.Sprintf("no device has the tag %s yet", w.Name)
 	case w.Kind == policy.Addressed && len(called) == 0:
 		return "policy-nobody", "the network has no device " + w.Text
@@ -270,8 +262,7 @@ func (c *census) misfit(words *policy.Network, w *policy.Word) (kind, text strin
 func (c *census) guess(words *policy.Network, name string) string {
 	const mostDevices = 5000 // each is compared letter by letter
 	known := []string{"everybody", "internet"}
-	c.readUntil(func() bool { return false })
-	for group := range c.groups {
+	for group := range c.read().groups {
 		if policy.Fold(group) == name {
 			return "; the group of the sign-in is group=" + group
 		}

@@ -3,6 +3,7 @@ package netadmin
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
 	"net/netip"
 	"slices"
@@ -18,15 +19,33 @@ import (
 // Every gain is named in the answer to whoever has caused it. These checks are about the devices that stay: the answer itself names those
 // that are let in.
 
-// staying yields the devices that have access before and after the change.
-func (r *review) staying(c *changedNetwork) func(yield func(was, is *network.Device) bool) {
-	return func(yield func(was, is *network.Device) bool) {
-		for d := range r.after.Devices(c.id) {
-			if was, known := r.before.Device(c.id, d.Address); known && was.Authorized && d.Authorized && !yield(was, d) {
+// staying yields those of some devices that have access before and after the change, as they were and as they are.
+func (r *review) staying(devices iter.Seq[reach.Proxy]) iter.Seq2[*network.Device, reach.Proxy] {
+	return func(yield func(*network.Device, reach.Proxy) bool) {
+		for d := range devices {
+			if was, known := r.before.Device(d.Network, d.Address); known && was.Authorized && d.Authorized && !yield(was, d) {
 				return
 			}
 		}
 	}
+}
+
+// proxies returns the devices that a check of the change must read in one of its states. A change of the settings concerns all.
+func (c *changedNetwork) proxies(set *network.Set, n *network.Entry, forTests bool) iter.Seq[reach.Proxy] {
+	if !c.stays() || c.old.Network != c.n.Network {
+		return reach.Each(set, n)
+	}
+	return reach.Proxies(set, n, c.versions(), forTests)
+}
+
+// versions returns the changed devices as they were and as they are.
+func (c *changedNetwork) versions() (all []*network.Device) {
+	for _, d := range c.devices {
+		if d.was != nil {
+			all = append(all, d.was)
+		}
+	}
+	return append(all, c.remaining()...)
 }
 
 func versionOf(n *network.Entry) reach.Version {
@@ -69,7 +88,7 @@ func (r *review) tellReach() guard.Finding {
 		if !c.stays() || !c.mayMoveRights() {
 			continue
 		}
-		found := reach.Compare(versionOf(c.old), versionOf(c.n), r.staying(c))
+		found := reach.Compare(versionOf(c.old), versionOf(c.n), r.staying(c.proxies(r.after, c.n, false)))
 		if c.old.Policy == "" && c.n.Policy == "" {
 			l.addGainsByRules(found)
 			continue
@@ -106,8 +125,10 @@ func (l *effectList) addChanges(kind string, changes []reach.Change) {
 }
 
 // differsIn reports whether one of some settings differs in a network that stays.
-func (c *changedNetwork) differsIn(fields network.Fields) bool {
-	return c.old.Network != c.n.Network && c.old.BasisOf(fields) != c.n.BasisOf(fields)
+func (c *changedNetwork) differsIn(fields network.Fields) bool { return differIn(c.old, c.n, fields) }
+
+func differIn(old, n *network.Entry, fields network.Fields) bool {
+	return old.Network != n.Network && old.BasisOf(fields) != n.BasisOf(fields)
 }
 
 // routing are the settings that decide which routes a device gets.
@@ -162,8 +183,8 @@ func (r *review) otherWays(c *changedNetwork, target netip.Prefix) (effects []ad
 		}
 	}
 	if c.differsIn(routing) || hasRouteVia(c.n.Network, target) {
-		for was, is := range r.staying(c) {
-			compare(was, is)
+		for was, is := range r.staying(reach.Each(r.after, c.n)) {
+			compare(was, is.Device)
 		}
 	} else {
 		for _, d := range c.devices {

@@ -14,14 +14,15 @@ import (
 // Time and chance give no access. The pools and self-chosen names are in judge_references.go.
 
 // widensIn returns the comparison of two states of a device, in a network as it is after the change. Rules have no sentences, so they are
-// tried with the other devices, once for each pair of tags.
+// tried with the other devices, once for each pair of kinds.
 func (r *review) widensIn(c *changedNetwork) reach.WidensFunc {
 	hasOwnRules := c.hasOwnRules()
 	return func(was, is *network.Device) bool {
 		if widens := reach.Widens(c.n.Network, was, is); widens || !hasOwnRules {
 			return widens
 		}
-		key := fmt.Sprint(c.id, was.Tags, was.Capabilities, is.Tags, is.Capabilities)
+		version := versionOf(c.n)
+		key := fmt.Sprintf("%s %q %q", c.id, version.Kind(was), version.Kind(is))
 		if _, known := r.tried[key]; !known {
 			if r.tried == nil {
 				r.tried = map[string]bool{}
@@ -37,18 +38,20 @@ func (c *changedNetwork) hasOwnRules() bool {
 	return c.n.Policy == "" && (len(c.n.Capabilities) > 0 || !bytes.Equal(c.n.Rules, vl2.AppendRules(nil, vl2.DefaultRules())))
 }
 
+// gainsByRules falls back to the matches of the rules if the devices are too many to try, because that misses no gain.
 func gainsByRules(set *network.Set, n *network.Entry, was, is *network.Device) bool {
-	devices := func(yield func(was, is *network.Device) bool) {
-		if !yield(was, is) {
+	devices := func(yield func(*network.Device, reach.Proxy) bool) {
+		if !yield(was, reach.Proxy{Device: is}) {
 			return
 		}
-		for d := range set.Devices(n.ID) {
-			if d.Authorized && d.Address != is.Address && !yield(d, d) {
+		for d := range reach.Proxies(set, n, []*network.Device{is}, false) {
+			if d.Authorized && d.Address != is.Address && !yield(d.Device, d) {
 				return
 			}
 		}
 	}
-	return len(reach.Compare(versionOf(n), versionOf(n), devices).Gains) > 0
+	found := reach.Compare(versionOf(n), versionOf(n), devices)
+	return len(found.Gains) > 0 || (!found.Complete && reach.MayWidenRules(n.Network, was, is))
 }
 
 // extendLimitingTags makes the tags that limit a device last as long as the access that an operator gives it. That includes those that

@@ -82,7 +82,7 @@ func checkSize(set *network.Set, n *network.Network) error {
 
 // newMistake returns the error that a change of routes or services causes in a policy.
 func newMistake(before, after *network.Set, old, n *network.Entry) error {
-	if n.PolicyLevel < network.ClosedPolicyLevel || old.BasisOf(PolicyMeaning) == n.BasisOf(PolicyMeaning) {
+	if n.PolicyLevel < network.ClosedPolicyLevel || !differIn(old, n, PolicyMeaning) {
 		return nil
 	}
 	checkMeanings := func(set *network.Set, n *network.Network) error {

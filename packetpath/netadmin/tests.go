@@ -24,11 +24,12 @@ const tested = network.NetworkRules | network.NetworkTags | network.NetworkCapab
 	network.NetworkPolicy
 
 // checkPoliciesAndTests refuses a change after which a policy does not fit its devices, or that breaks a test, or adds one that fails. A
-// test that fails already does not hold up other changes. Neither holds up a revocation or a restore.
+// test that fails already does not hold up other changes. Neither holds up a revocation, a restore, or a sign-in, which only puts in the
+// new name of a person.
 func (r *review) checkPoliciesAndTests() guard.Finding {
 	for _, c := range r.networks {
 		set := r.networkFields(c.id)
-		if c.n == nil || r.comesBy(guard.Revocation) {
+		if c.n == nil || r.comesBy(guard.Revocation, guard.SignIn) {
 			continue
 		}
 		if set&PolicyMeaning != 0 {
@@ -39,7 +40,7 @@ func (r *review) checkPoliciesAndTests() guard.Finding {
 		if set&tested == 0 {
 			continue
 		}
-		if broken := brokenTests(r.before, r.after, c.id); len(broken) > 0 {
+		if broken := c.brokenTests(r.before, r.after); len(broken) > 0 {
 			const hint = "fix the rules, or change rules and tests together with rootctl network export and apply"
 			return refuse(reach.Join(broken).Error(), hint)
 		}
@@ -47,10 +48,10 @@ func (r *review) checkPoliciesAndTests() guard.Finding {
 	return guard.Finding{}
 }
 
-// mayAffectTests reports whether the tests must run for a change. They read all devices, which most changes of a few devices can spare:
+// mayAffectTests reports whether the tests must run for a change. Most changes of a few devices can spare that:
 // nothing follows from a name that no sentence has, or from one more or less of many devices that a policy cannot tell apart.
 func (c *changedNetwork) mayAffectTests(before, after *network.Set) bool {
-	const mostDevices = 8 // the search for others like it can read all devices for each
+	const mostDevices = 8 // beyond that, the search for others like them costs more than the tests
 	if len(c.n.Tests) == 0 {
 		return false
 	}
@@ -64,8 +65,10 @@ func (c *changedNetwork) mayAffectTests(before, after *network.Set) bool {
 	}
 	isOneOfMany := func(d *network.Device) bool {
 		others := 0 // two of them stand for any pair
-		for other := range after.Devices(c.id) {
-			if other.Authorized && areAlike(d, other) && !isSingledOut(other) && other == before.DeviceOrEmpty(c.id, other.Address) {
+		authorized := *d
+		authorized.Authorized = true
+		for other := range after.ClassOf(&authorized).OwnedLike(d.Owner) {
+			if areAlike(d, other) && !isSingledOut(other) && other == before.DeviceOrEmpty(c.id, other.Address) {
 				others++
 			}
 			if others == 2 {
@@ -103,8 +106,7 @@ func (d changedDevice) keepsWhatRulesSee() bool {
 }
 
 // addTests names the tests that a change breaks.
-func (l *effectList) addTests(before, after *network.Set, id vl2.NetworkID) {
-	broken := brokenTests(before, after, id)
+func (l *effectList) addTests(broken []reach.Failure) {
 	for _, f := range broken[:min(len(broken), namedDevices)] {
 		l.addf("test-fails", f.Test, "%v", f)
 	}
@@ -114,12 +116,12 @@ func (l *effectList) addTests(before, after *network.Set, id vl2.NetworkID) {
 }
 
 // brokenTests returns the tests that fail after a change, and did not before.
-func brokenTests(before, after *network.Set, id vl2.NetworkID) []reach.Failure {
-	failures := failingTests(after, id)
-	if len(failures) == 0 {
-		return nil
+func (c *changedNetwork) brokenTests(before, after *network.Set) []reach.Failure {
+	failures := runTests(c.n, c.proxies(after, c.n, true))
+	if len(failures) == 0 || c.old == nil {
+		return failures
 	}
-	known := failingTests(before, id)
+	known := runTests(c.old, c.proxies(before, c.old, true))
 	return slices.DeleteFunc(failures, func(f reach.Failure) bool {
 		return slices.ContainsFunc(known, func(old reach.Failure) bool { return old.Test == f.Test })
 	})
@@ -127,17 +129,28 @@ func brokenTests(before, after *network.Set, id vl2.NetworkID) []reach.Failure {
 
 func failingTests(nets *network.Set, id vl2.NetworkID) []reach.Failure {
 	n, ok := nets.Network(id)
-	if !ok || len(n.Tests) == 0 {
+	if !ok {
 		return nil
 	}
-	return reach.Run(describeLogged(n.Network), loggedDevices(nets, n), id.Controller())
+	return runTests(n, reach.Each(nets, n))
+}
+
+func runTests(n *network.Entry, devices iter.Seq[reach.Proxy]) []reach.Failure {
+	if len(n.Tests) == 0 {
+		return nil
+	}
+	return reach.Run(describeLogged(n.Network), describeAll(n, devices), n.ID.Controller())
 }
 
 // loggedDevices yields the devices of a network without what members have observed, so that all members come to the same result.
 func loggedDevices(nets *network.Set, n *network.Entry) iter.Seq[*admin.Device] {
+	return describeAll(n, reach.Each(nets, n))
+}
+
+func describeAll(n *network.Entry, devices iter.Seq[reach.Proxy]) iter.Seq[*admin.Device] {
 	return func(yield func(*admin.Device) bool) {
-		for d := range nets.Devices(n.ID) {
-			if !yield(new(describeLoggedDevice(n, d))) {
+		for d := range devices {
+			if !yield(new(describeLoggedDevice(n, d.Device))) {
 				return
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 
 	"go4.org/netipx"
 
@@ -22,6 +21,11 @@ type Version struct {
 	Stored   *network.Network
 	Network  *admin.Network
 	Describe func(*network.Device) *admin.Device
+}
+
+// Kind returns the same text for devices that the rules of the version treat alike.
+func (v Version) Kind(d *network.Device) string {
+	return kindOf(v.Network, v.Describe(d), selectiveRules(v.Network))
 }
 
 // Change says that some devices can now reach something, or can no longer.
@@ -43,9 +47,10 @@ const (
 	maxEntries = 100_000_000 // that are looked at
 )
 
-// Compare returns who gains and who loses whom from one version of a network to the next. devices yields those that are in both. Policies
-// are compared exactly. Rules are tried with one port of each range that they tell apart, and one device of each set of tags.
-func Compare(before, after Version, devices iter.Seq2[*network.Device, *network.Device]) Comparison {
+// Compare returns who gains and who loses whom from one version of a network to the next. devices yields those that are in both, as they
+// were and as they are. Policies are compared exactly. Rules are tried with one port of each range that they tell apart, and one device of
+// each set of tags.
+func Compare(before, after Version, devices iter.Seq2[*network.Device, Proxy]) Comparison {
 	c := &comparison{
 		versions: [2]*judged{newJudged(before), newJudged(after)}, complete: true, all: policy.Everything(),
 		classes: map[string]int{}, known: map[pairKey]*outcome{},
@@ -105,10 +110,11 @@ type kind struct {
 	number    int
 	class     int
 	sides     [2]side // before and after
-	names     []string
+	members   []Proxy // of devices, as they were
+	service   string
 	count     int
 	first     vl1.Address   // 0: it is not a device
-	hosts     *netipx.IPSet // not nil: it has no names
+	hosts     *netipx.IPSet // nil: it is a device or a service
 	through   string        // the gateway of the hosts; "": any
 	neverAsks bool
 }
@@ -123,6 +129,7 @@ type comparison struct {
 	kinds    []*kind
 	classes  map[string]int
 	known    map[pairKey]*outcome
+	changed  int // kinds that the change itself is about
 	devices  int
 	frames   int // judged by rules so far
 	entries  int // of policies, looked at so far
@@ -134,9 +141,14 @@ func classOf(sides *[2]side) string {
 }
 
 func (c *comparison) add(k *kind) bool {
-	if len(c.kinds) == maxKinds {
+	// The changed devices of an unchanged network have their own limit. Without them, there would be nothing to compare.
+	isChanged := c.versions[0].Stored == c.versions[1].Stored && k.changes()
+	if (isChanged && c.changed == maxKinds) || (!isChanged && len(c.kinds)-c.changed == maxKinds) {
 		c.complete = false
 		return false
+	}
+	if isChanged {
+		c.changed++
 	}
 	class := classOf(&k.sides)
 	if _, ok := c.classes[class]; !ok {
@@ -151,9 +163,10 @@ func (c *comparison) add(k *kind) bool {
 const namedPerChange = 4
 
 // addDevices returns the gateways among the devices, before and after.
-func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Device]) (gateways [][2]*policy.Device) {
+func (c *comparison) addDevices(devices iter.Seq2[*network.Device, Proxy]) (gateways [][2]*policy.Device) {
 	kinds := map[[4]string]*kind{}
-	for was, is := range devices {
+	for was, proxy := range devices {
+		is := proxy.Device
 		var sides [2]side
 		subjects := [2]*policy.Device{Device(was), Device(is)}
 		for i, d := range [2]*network.Device{was, is} {
@@ -170,7 +183,7 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 		if c.versions[1].words.IsGateway(subjects[1]) {
 			gateways = append(gateways, subjects)
 		}
-		c.devices++
+		c.devices += 1 + proxy.Others
 		key := [4]string{sides[0].class, sides[1].class, sides[0].owner(), sides[1].owner()}
 		k := kinds[key]
 		if k == nil {
@@ -180,12 +193,8 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 			}
 			kinds[key] = k
 		}
-		k.count++
-		name := strings.TrimSpace(was.Name)
-		if name == "" {
-			name = was.Address.String()
-		}
-		k.names = append(k.names, name)
+		k.count += 1 + proxy.Others
+		k.members = append(k.members, Proxy{was, proxy.Others, proxy.All})
 	}
 	return gateways
 }
@@ -193,7 +202,7 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, *network.Devi
 // addServices adds the services that stay or come. Other effects tell of those that go away.
 func (c *comparison) addServices() {
 	for _, s := range c.versions[1].Network.Services {
-		k := &kind{names: []string{s.Name}, count: 1, neverAsks: true}
+		k := &kind{service: s.Name, count: 1, neverAsks: true}
 		for i, v := range c.versions {
 			switch d, ok := v.Network.ServiceDevice(s.Name, v.Network.ID.Controller()); {
 			case !ok || len(d.IPs) == 0:

@@ -1,6 +1,7 @@
 package reach
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 
 	"go4.org/netipx"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
@@ -76,7 +78,8 @@ func (c *comparison) describe(groups []*group, verb string, most int) (all []Cha
 
 // names returns up to most devices of some kinds, and then all services and ranges.
 func (c *comparison) names(kinds []*kind, most int) []string {
-	var devices, machines []string
+	var machines []string
+	var ofDevices []*kind
 	count, hosts := 0, map[string]*netipx.IPSetBuilder{}
 	for _, k := range kinds {
 		switch {
@@ -86,9 +89,9 @@ func (c *comparison) names(kinds []*kind, most int) []string {
 			}
 			hosts[k.through].AddSet(k.hosts)
 		case k.first == 0:
-			machines = append(machines, k.names...)
+			machines = append(machines, k.service)
 		default:
-			devices, count = append(devices, k.names[:min(len(k.names), most)]...), count+k.count
+			ofDevices, count = append(ofDevices, k), count+k.count
 		}
 	}
 	for _, gateway := range slices.Sorted(maps.Keys(hosts)) {
@@ -99,13 +102,40 @@ func (c *comparison) names(kinds []*kind, most int) []string {
 		}
 		machines = append(machines, text)
 	}
-	switch {
-	case count == c.devices && count > namedPerChange:
-		devices = []string{fmt.Sprintf("all %d devices", count)}
-	case count > most:
+	if count == c.devices && count > namedPerChange {
+		return append([]string{fmt.Sprintf("all %d devices", count)}, machines...)
+	}
+	var devices []string
+	for _, k := range ofDevices {
+		devices = append(devices, k.names(most)...)
+	}
+	if count > most {
 		devices = append(devices[:most-1], fmt.Sprintf("%d more devices", count-most+1))
 	}
 	return append(devices, machines...)
+}
+
+// names returns up to most devices of a kind. Only here are the devices read that a proxy stands for.
+func (k *kind) names(most int) (names []string) {
+	var found []*network.Device
+	for _, m := range k.members[:min(len(k.members), most)] {
+		if m.Others == 0 {
+			found = append(found, m.Device)
+			continue
+		}
+		first := len(found)
+		for d := range m.All {
+			found = append(found, d)
+			if len(found)-first == most {
+				break
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b *network.Device) int { return cmp.Compare(a.Address, b.Address) })
+	for _, d := range found[:min(len(found), most)] {
+		names = append(names, cmp.Or(strings.TrimSpace(d.Name), d.Address.String()))
+	}
+	return names
 }
 
 // gainText returns what follows the name of a target that is gained, or nil.

@@ -45,7 +45,7 @@ func At(n *network.Network, d *network.Device, now int64) *network.Device {
 	if next == d {
 		return d
 	}
-	next = WithoutGain(d, next, func(was, is *network.Device) bool { return Widens(n, was, is) })
+	next = WithoutGain(d, next, func(was, is *network.Device) bool { return Widens(n, was, is) || MayWidenRules(n, was, is) })
 	if !next.Authorized {
 		next.Tags = d.Tags // a configuration that is being sent must not widen either
 	}

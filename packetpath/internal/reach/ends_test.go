@@ -38,3 +38,30 @@ func TestEndOfAGrantNeverWidens(t *testing.T) {
 		}
 	}
 }
+
+func TestEndOfAGrantNeverWidensRules(t *testing.T) {
+	isGuest, accept, drop := vl2.Rule{Type: vl2.MatchTagSender, ID: 1, Value: 2}, vl2.Rule{Type: vl2.ActionAccept}, vl2.Rule{}
+	isNoGuest, sameRole := isGuest, vl2.Rule{Type: vl2.MatchTagsDiffer, ID: 1}
+	isNoGuest.Not = true
+	for i, c := range []struct {
+		rules             []vl2.Rule
+		keepsTag, staysIn bool
+	}{
+		{[]vl2.Rule{accept}, false, true},
+		{[]vl2.Rule{isGuest, accept}, false, true},
+		{[]vl2.Rule{sameRole, accept}, false, true},
+		{[]vl2.Rule{isGuest, drop, accept}, true, true},
+		{[]vl2.Rule{isNoGuest, accept}, true, true},
+		{[]vl2.Rule{isGuest, {Type: vl2.MatchProtocol, Value: 6}, drop, isGuest, accept}, true, false},
+	} {
+		n := &network.Network{Rules: vl2.AppendRules(nil, c.rules), Tags: []network.Tag{{ID: 1}}}
+		d := new(network.Device).WithGrants([]network.Grant{
+			{Kind: network.SetByHand},
+			{Kind: network.FromInvitation},
+			{Kind: network.FromInvitation, Until: 100, Tags: []vl2.Tag{{ID: 1, Value: 2}}},
+		})
+		if next := At(n, d, 100); (len(next.Tags) > 0) != c.keepsTag || next.Authorized != c.staysIn {
+			t.Errorf("rules %d: tags %v, authorized %v", i, next.Tags, next.Authorized)
+		}
+	}
+}

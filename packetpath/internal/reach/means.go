@@ -50,6 +50,35 @@ func Policy(n *network.Network) (*policy.ACL, error) {
 	return d.policy, d.mistake
 }
 
+// Claims returns the tests of a network, read as the sentences of a policy. Those that cannot be read so are left out.
+func Claims(n *network.Network) *policy.ACL {
+	claims, _ := readerOfTests(n).Tests(n.Tests)
+	return claims
+}
+
+// readerOfTests returns a policy that has the words of a network, also if that has rules.
+func readerOfTests(n *network.Network) *policy.ACL {
+	d := derive(n)
+	if d.policy != nil {
+		return d.policy
+	}
+	return policy.DenyAll(d.words)
+}
+
+// RenamedTests returns the tests of a network with another word in place of the name of a device.
+func RenamedTests(n *network.Network, name, word string) []string {
+	reader := readerOfTests(n)
+	if n.Policy != "" {
+		return reader.RenamedTests(n.Tests, name, word)
+	}
+	renamed := make([]string, len(n.Tests))
+	for i, test := range n.Tests {
+		claims, _ := reader.Tests([]string{test}) // one with a mistake has no entries, and stays
+		renamed[i] = claims.Renamed(test, name, word)
+	}
+	return renamed
+}
+
 // Rules returns the rules that a device gets.
 func Rules(n *network.Network, d *network.Device) []byte {
 	if n.Policy == "" {

@@ -27,8 +27,8 @@ type subjects struct {
 func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Device], root vl1.Address) *subjects {
 	s := &subjects{n: n, words: n.Words(), root: root, named: map[string][]*admin.Device{}}
 	for _, c := range claims {
-		for _, word := range slices.Concat([]string{c.From, c.To}, policy.List(c.From), policy.List(c.To)) {
-			s.named[policy.Fold(word)] = nil
+		for _, word := range c.words() {
+			s.named[word] = nil
 		}
 	}
 	selective, kinds := selectiveRules(n), map[string]int{}
@@ -50,6 +50,15 @@ func findSubjects(n *admin.Network, claims []Claim, devices iter.Seq[*admin.Devi
 	return s
 }
 
+// words returns the folded words of a claim that can be names of devices.
+func (c *Claim) words() []string {
+	all := slices.Concat([]string{c.From, c.To}, policy.List(c.From), policy.List(c.To))
+	for i := range all {
+		all[i] = policy.Fold(all[i])
+	}
+	return all
+}
+
 // allRules returns the rules of a network and of its capabilities.
 func allRules(n *admin.Network) []vl2.Rule {
 	all := slices.Clone(n.Rules)
@@ -61,9 +70,11 @@ func allRules(n *admin.Network) []vl2.Rule {
 
 // selectiveRules returns the matches that depend on the addresses of a device.
 func selectiveRules(n *admin.Network) []vl2.Rule {
-	return slices.DeleteFunc(allRules(n), func(r vl2.Rule) bool {
-		return r.Address == 0 && r.MAC == [6]byte{} && !r.Prefix.IsValid() && r.Type != vl2.MatchInteger
-	})
+	return slices.DeleteFunc(allRules(n), func(r vl2.Rule) bool { return !isSelective(r) })
+}
+
+func isSelective(r vl2.Rule) bool {
+	return r.Address != 0 || r.MAC != [6]byte{} || r.Prefix.IsValid() || r.Type == vl2.MatchInteger
 }
 
 // kindOf returns the same text for devices that the rules treat alike.
