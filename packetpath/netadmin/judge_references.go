@@ -2,9 +2,11 @@ package netadmin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
@@ -18,6 +20,9 @@ import (
 
 // A reference keeps its meaning: it follows a rename, and what it names is not given to another device.
 
+// ErrNameTaken is wrapped when a device cannot return, because another one has its name, and it would reach more under a new name.
+var ErrNameTaken = errors.New("another device has its name, and the policy limits it by that name")
+
 // routeNames reports whether a route has the name of a device among its words.
 func routeNames(n *network.Network, name string) bool {
 	return slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool {
@@ -30,20 +35,25 @@ func isNameOf(n *network.Network, word, name string) bool {
 	return err == nil && w.Kind == policy.Named && w.Name == policy.Fold(name)
 }
 
-// refersToName reports whether the policy or a route has the name of a device.
+// refersToName reports whether the policy, a test or a route has the name of a device.
 func refersToName(n *network.Network, name string) bool {
 	if name == "" {
 		return false
 	}
-	if p, _ := reach.Policy(n); p != nil { // one with a mistake names nothing
-		folded := policy.Fold(name)
-		for m := range p.Mentions {
+	folded := policy.Fold(name)
+	hasName := func(acl *policy.ACL) bool {
+		for m := range acl.Mentions {
 			if m.Kind == policy.Named && m.Name == folded {
 				return true
 			}
 		}
+		return false
 	}
-	return routeNames(n, name)
+	if p, _ := reach.Policy(n); p != nil && hasName(p) { // one with a mistake names nothing
+		return true
+	}
+	mayHaveName := func(test string) bool { return strings.Contains(policy.Fold(test), folded) } // spares most renames the parser
+	return (slices.ContainsFunc(n.Tests, mayHaveName) && hasName(reach.Claims(n))) || routeNames(n, name)
 }
 
 // hasOtherName reports whether a device has come, has gone, or is called otherwise.
@@ -77,6 +87,9 @@ func (r *review) keepNamesWithTheirDevices() guard.Finding {
 		default:
 			next := *d.is
 			next.Name, _ = (&Admission{Name: d.is.Name}).FreeName(r.after, c.n.Network)
+			if r.widensIn(c)(d.is, &next) {
+				return guard.Finding{Refusal: fmt.Errorf("%s: %w", d.is.Label(), ErrNameTaken)}
+			}
 			var a amendment
 			a.set(&next, network.DeviceName)
 			a.tell("name-in-use", &next, "has a new name, because %s means %s now", d.is.Name, other.Label())
@@ -155,7 +168,7 @@ func (r *review) followRenames() (f guard.Finding) {
 		next := c.n.Network
 		for _, d := range c.devices {
 			isRenamed := d.was != nil && d.is != nil && d.hasOtherName()
-			if !isRenamed || !refersToName(next, d.was.Name) || len(r.called(c, d.was.Name)) > 0 {
+			if !isRenamed || !refersToName(next, d.was.Name) || r.leavesNameToOther(c, d) {
 				continue
 			}
 			if r.comesBy(guard.File) { // the network must be as the file says
@@ -179,6 +192,20 @@ func (r *review) followRenames() (f guard.Finding) {
 	return f
 }
 
+// leavesNameToOther reports whether the old name of a renamed device must go on meaning another one. A former device that is shut out
+// does not hold the name, unless it can return without an operator, and would then reach more.
+func (r *review) leavesNameToOther(c *changedNetwork, d changedDevice) bool {
+	return slices.ContainsFunc(r.called(c, d.was.Name), func(other *network.Device) bool {
+		isFormer := other.ShutOut() && r.before.DeviceOrEmpty(c.id, other.Address).Name == other.Name
+		if !d.staysIn() || !isFormer {
+			return true
+		}
+		nameless := *other
+		nameless.Name = ""
+		return other.Lapsed && reach.Widens(c.n.Network, other, &nameless)
+	})
+}
+
 // referring are the settings that can have the name of a device.
 const referring = network.NetworkPolicy | network.NetworkTests | network.NetworkGatewayRoutes
 
@@ -197,7 +224,11 @@ func referenceChange(n, next *network.Network) fsm.Command {
 // device alone, and otherwise its address.
 func withNewName(n *network.Network, d changedDevice, isUnique bool) (next *network.Network, word string) {
 	if isUnique && d.is.Name != "" && isNameOf(n, d.is.Name, d.is.Name) {
-		for _, inPolicy := range []string{d.is.Name, `"` + d.is.Name + `"`} {
+		spellings := []string{d.is.Name}
+		if n.Policy != "" { // the tests of rules have no quotes
+			spellings = append(spellings, `"`+d.is.Name+`"`)
+		}
+		for _, inPolicy := range spellings {
 			if next := withWords(n, d.was.Name, inPolicy, d.is.Name); meansTheSame(n, next, d) {
 				return next, d.is.Name
 			}
@@ -210,8 +241,9 @@ func withNewName(n *network.Network, d changedDevice, isUnique bool) (next *netw
 // withWords returns a network with other words in place of the name of a device.
 func withWords(n *network.Network, name, inPolicy, inRoutes string) *network.Network {
 	next := *n
+	next.Tests = reach.RenamedTests(n, name, inPolicy)
 	if p, err := reach.Policy(n); p != nil && err == nil {
-		next.Policy, next.Tests = p.Renamed(n.Policy, name, inPolicy), p.RenamedTests(n.Tests, name, inPolicy)
+		next.Policy = p.Renamed(n.Policy, name, inPolicy)
 	}
 	replace := func(word string) string {
 		if isNameOf(n, word, name) {
@@ -226,20 +258,25 @@ func withWords(n *network.Network, name, inPolicy, inRoutes string) *network.Net
 	return &next
 }
 
-// meansTheSame reports whether each word of a policy is the same in the next one, or is the new name of a device in place of its old one.
-// A name can have a keyword or a comma in it.
+// meansTheSame reports whether each word of a policy and its tests is the same in the next network, or is the new name of a device in
+// place of its old one. A name can have a keyword or a comma in it.
 func meansTheSame(n, next *network.Network, d changedDevice) bool {
-	if n.Policy == next.Policy {
-		return true
-	}
-	was, _ := reach.Policy(n) // withWords has read it
-	is, err := reach.Policy(next)
-	return err == nil && slices.EqualFunc(slices.Collect(was.Mentions), slices.Collect(is.Mentions), func(a, b *policy.Mention) bool {
+	isSame := func(a, b *policy.Mention) bool {
 		if a.Kind == policy.Named && a.Name == policy.Fold(d.was.Name) {
 			return b.Kind == policy.Named && b.Name == policy.Fold(d.is.Name)
 		}
 		return a.Text == b.Text
-	})
+	}
+	haveSameWords := func(a, b *policy.ACL) bool {
+		return slices.EqualFunc(slices.Collect(a.Mentions), slices.Collect(b.Mentions), isSame)
+	}
+	if n.Policy != next.Policy {
+		was, _ := reach.Policy(n) // withWords has read it
+		if is, err := reach.Policy(next); err != nil || !haveSameWords(was, is) {
+			return false
+		}
+	}
+	return slices.Equal(n.Tests, next.Tests) || haveSameWords(reach.Claims(n), reach.Claims(next))
 }
 
 // spareAddresses keeps the pools from giving out an address that a route, a DNS setting or a record has. From [network.EndedLevel] on, the

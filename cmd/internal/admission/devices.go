@@ -39,8 +39,11 @@ var (
 func (a *Service) letIn(ctx context.Context, way guard.Way, what string, decide func(*records.Tx) error) error {
 	request := &guard.Request{Way: way}
 	err := a.records.Edit(guard.With(ctx, request), what, decide)
-	if errors.Is(request.Refusal, netadmin.ErrNoAddress) {
+	switch {
+	case errors.Is(request.Refusal, netadmin.ErrNoAddress):
 		return &Rejection{http.StatusConflict, "The network has no free IP address for this device. Ask an operator to widen its pool."}
+	case errors.Is(request.Refusal, netadmin.ErrNameTaken):
+		return &Rejection{http.StatusConflict, "Another device has taken the name of this one. Ask an operator to rename and authorize it."}
 	}
 	return err
 }

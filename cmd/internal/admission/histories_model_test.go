@@ -240,6 +240,9 @@ func judgeReferences(s *step, a vl1.Address, before, now *observation) error {
 		return errors.New("it has got the address of the router by chance")
 	}
 	isUnattended := s.way == guard.Invitation || s.way == guard.SignIn
+	if isUnattended && was.Name != "" && is.Name != was.Name && strings.Contains(now.n.Policy, "except "+was.Name+" ") {
+		return fmt.Errorf("it has left the exception for %s by a new name", was.Name)
+	}
 	returnsUnseen := !was.Authorized && is.Authorized && (isUnattended || s.noAnswer)
 	if (is.Name == was.Name && !returnsUnseen) || !before.refersTo(is.Name) || s.way == guard.Restore {
 		return nil
@@ -281,8 +284,8 @@ func (h *history) followEndings(s *step, a vl1.Address, before, now *observation
 func judgeFacts(s *step, before, now *observation) error {
 	stays := func(a vl1.Address) bool { return before.isIn(a) && now.isIn(a) }
 	keepsFacts := s.renames && s.err == nil && stays(s.device) && !before.refersTo(now.devices[s.device].Name)
-	for a, d := range before.devices { // a name that several devices have stays with the others
-		keepsFacts = keepsFacts && (a == s.device || d.Name != before.devices[s.device].Name)
+	for a, d := range before.devices { // a name that several devices have stays with the others, unless they are blocked
+		keepsFacts = keepsFacts && (a == s.device || d.Name != before.devices[s.device].Name || d.Barred())
 	}
 	if keepsFacts && !maps.Equal(before.facts, now.facts) {
 		return errors.New("a new name has changed who reaches whom")
