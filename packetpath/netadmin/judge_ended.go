@@ -41,10 +41,11 @@ func (r *review) keepOwnersBlocked() guard.Finding {
 	return a.finding()
 }
 
-// liftsBlockBy returns how a change ends the block of a device or its link to its owner, or "".
+// liftsBlockBy returns how a change lets a device in or ends its link to its owner, or "". The device itself need not be blocked: a
+// restore brings a forgotten one back as prepared.
 func (d changedDevice) liftsBlockBy() string {
 	switch {
-	case d.was == nil || !d.was.Barred():
+	case d.was == nil || d.was.Authorized:
 		return ""
 	case d.is == nil:
 		return "forgetting"
@@ -189,19 +190,26 @@ func withoutRevoked(d *network.Device, widens reach.WidensFunc) *network.Device 
 	return d.WithGrants(grants)
 }
 
+// wasForgotten reports whether a restore authorizes a device of which the state has no history. Forgetting a device forgets its block.
+func (d changedDevice) wasForgotten() bool {
+	return d.admits() && d.is.Edited && (d.was == nil || !d.was.ShutOut())
+}
+
 // tellLiftedBlocks names each device whose block ends, unless the request has said just that.
 func (r *review) tellLiftedBlocks() guard.Finding {
-	var readmitted, ofBlocked, forgotten, givenAway, endless []*network.Device
-	for _, d := range r.devices {
+	var readmitted, ofBlocked, forgotten, givenAway, endless, restored []*network.Device
+	for c, d := range r.devices {
 		switch {
+		case d.was != nil && d.admits() && r.hasBlockedOwner(d.is):
+			ofBlocked = append(ofBlocked, d.is)
+		case c.stays() && r.comesBy(guard.Restore) && !r.Request.Readmit && d.wasForgotten():
+			restored = append(restored, d.is)
 		case d.was == nil || !d.was.ShutOut(): // it was not blocked
 		case d.is == nil && d.was.Barred() && !r.namesDevices():
 			forgotten = append(forgotten, d.was)
 		case d.isUnblockedForNewOwner():
 			givenAway = append(givenAway, d.is)
 		case !d.admits(): // it stays out
-		case r.hasBlockedOwner(d.is):
-			ofBlocked = append(ofBlocked, d.is)
 		case !r.namesDevices():
 			readmitted = append(readmitted, d.is)
 		case d.was.Lapsed && d.is.Until == 0:
@@ -211,6 +219,7 @@ func (r *review) tellLiftedBlocks() guard.Finding {
 	notes := slices.Concat(
 		aboutDevices("block-forgotten", "blocked earlier, and forgotten now, so that an invitation or a sign-in can let them in", forgotten),
 		aboutDevices("block-forgotten", "no longer blocked, so that an invitation or their new owner can let them in", givenAway),
+		aboutDevices("block-forgotten", "forgotten since the backup, and authorized again even if they were blocked before that", restored),
 		aboutDevices("access-without-end", "their access had ended, and now has no end", endless),
 	)
 	for i := range notes {
