@@ -24,7 +24,8 @@ func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption
 	if err != nil {
 		return nil, err
 	}
-	ctx = guard.By(ctx, guard.Adoption)
+	request := &guard.Request{Way: guard.Adoption}
+	ctx = guard.With(ctx, request)
 	_, err = svc.decide(ctx, "adopt networks", func(state *fsm.State) (commands []fsm.Command, err error) {
 		if existing = []vl2.NetworkID{}; takeover != nil {
 			commands = append(commands, takeover)
@@ -53,6 +54,9 @@ func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption
 	}, func(r fsm.Response) bool {
 		return errors.Is(r.Err, network.ErrExists) && createdMeanwhile(r, q, len(existing))
 	})
+	if err == nil && !q.DryRun { // the answer is a list of IDs
+		svc.logWarnings("adopted networks may need attention", request.Effects())
+	}
 	return existing, err
 }
 

@@ -107,13 +107,19 @@ func (svc *Service) changedNetwork(o *outcome, from origin) (*admin.Network, err
 	if err != nil {
 		return nil, err
 	}
-	warnings := admin.Warnings(o.effects())
 	if from == fromOperator {
-		n.Warnings = warnings
-	} else if len(warnings) > 0 {
-		svc.out.Warn("a change by a front end may be a mistake", "network", o.id, "reason", strings.Join(warnings, "; "))
+		n.Warnings = admin.Warnings(o.effects())
+	} else {
+		svc.logWarnings("a change by a front end may be a mistake", o.effects(), "network", o.id)
 	}
 	return n, nil
+}
+
+// logWarnings logs the effects of a change whose answer has no place for them.
+func (svc *Service) logWarnings(message string, effects []admin.Effect, args ...any) {
+	if warnings := admin.Warnings(effects); len(warnings) > 0 {
+		svc.out.Warn(message, append(args, "reason", strings.Join(warnings, "; "))...)
+	}
 }
 
 func (svc *Service) CreateNetwork(ctx context.Context, change *admin.Change) (*admin.Network, error) {

@@ -34,7 +34,24 @@ func (svc *Service) changeDevices(ctx context.Context, q *admin.DeviceChanges, f
 			list[i].Warnings = append(list[i].Warnings, e.Text)
 		}
 	}
+	if from == fromFrontEnd && o.movesRightsOf(q) {
+		svc.logWarnings("a change by a front end may be a mistake", o.effects(), "network", o.id)
+	}
 	return list, nil
+}
+
+// movesRightsOf reports whether one of some devices has other rights or addresses after a change. Front ends save whole records all the
+// time, and the effects of the other changes are not worth their cost.
+func (o *outcome) movesRightsOf(q *admin.DeviceChanges) bool {
+	n, _ := o.after.Networks.Network(o.id)
+	for i := range q.Devices {
+		a := q.Devices[i].Address
+		d := changedDevice{o.before.Networks.DeviceOrEmpty(o.id, a), o.after.Networks.DeviceOrEmpty(o.id, a)}
+		if d.staysIn() && (!d.keepsWhatRulesSee() || (d.hasOtherName() && refersToName(n.Network, d.is.Name))) {
+			return true
+		}
+	}
+	return false
 }
 
 // describeChanged returns the devices of a change that still exist after it.

@@ -3,6 +3,7 @@ package netadmin
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -135,5 +136,95 @@ func TestAnEndForADeviceWithoutAccessIsNamed(t *testing.T) {
 	wantParts(t, l.warningsOf(t, 77, end), "get no end of access", "000000004d")
 	if told := l.warningsOf(t, scattered(1), end); told != "" {
 		t.Errorf("an end for an authorized device: %q", told)
+	}
+}
+
+func TestTestsFollowARename(t *testing.T) {
+	for _, hasPolicy := range []bool{true, false} {
+		l := newLargeNetwork(t, 4)
+		if !hasPolicy {
+			l.save(t, &admin.Change{ID: l.n.ID, Set: []string{"tests"}})
+			l.save(t, rulesChange(t, l.Service, l.n.ID, "accept;"))
+		}
+		tests := admin.NetworkSettings{Tests: []string{"pc-1 reaches nas on tcp/445"}}
+		l.save(t, &admin.Change{ID: l.n.ID, Set: []string{"tests"}, NetworkSettings: tests})
+		for _, step := range [][2]string{{"desk", "desk"}, {"this and that", ""}} {
+			l.changeOne(t, func(_ *largeNetwork, c *admin.DeviceChange) {
+				c.Address, c.Name, c.Set = scattered(1), step[0], []string{"name"}
+			})
+			set := l.view.State().Networks
+			if n, _ := set.Network(l.n.ID); !strings.HasPrefix(n.Tests[0], step[1]) || len(failingTests(set, n.ID)) > 0 {
+				t.Errorf("policy %v, name %q: the test is %q", hasPolicy, step[0], n.Tests[0])
+			}
+		}
+	}
+}
+
+func (l *largeNetwork) save(t *testing.T, c *admin.Change) {
+	t.Helper()
+	if _, err := l.ChangeNetwork(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// setRole gives a device a value of the tag that the policy declares.
+func (l *largeNetwork) setRole(t *testing.T, a vl1.Address, role string) {
+	t.Helper()
+	tag, _ := l.n.ParseTag("role=" + role)
+	l.changeOne(t, func(_ *largeNetwork, c *admin.DeviceChange) {
+		c.Address, c.Tags, c.Set = a, []admin.DeviceTag{tag}, []string{"tags"}
+	})
+}
+
+func TestFileIsRefusedIfItsGainsHaveChanged(t *testing.T) {
+	l := newLargeNetwork(t, 4)
+	l.setRole(t, scattered(1), "admin")
+	exported, err := l.ExportNetwork(t.Context(), l.n.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := strings.Replace(exported.File, "everybody reaches service=dns", "everybody reaches service=dns\nadmin reaches everybody", 1)
+	shown, err := l.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(file), DryRun: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.changeOne(t, func(_ *largeNetwork, c *admin.DeviceChange) {
+		c.Address, c.Authorized, c.Set = 77, true, []string{"authorized"}
+	})
+	if _, err := l.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(file), Plan: shown.Plan}); !errors.Is(err, admin.ErrRefused) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestGainsByAFrontEndAreLogged(t *testing.T) {
+	l := newLargeNetwork(t, 4)
+	l.setRole(t, scattered(1), "guest")
+	var logged strings.Builder
+	l.out = slog.New(slog.NewTextHandler(&logged, nil))
+	q := &admin.DeviceChanges{Network: l.n.ID, Devices: []admin.DeviceChange{{Address: scattered(1), Set: []string{"tags"}}}}
+	if _, err := NewFrontEnds(l.Service, nil).ChangeDevices(t.Context(), q); err != nil {
+		t.Fatal(err)
+	}
+	wantParts(t, logged.String(), "pc-1 can now reach nas")
+}
+
+func TestTableIsRefusedIfItsGainsHaveChanged(t *testing.T) {
+	l := newLargeNetwork(t, 4)
+	q := &admin.DeviceImport{Network: l.n.ID, File: fmt.Appendf(nil, "address,tags\n%s,role=admin\n", scattered(1))}
+	for _, isOvertaken := range []bool{true, false} {
+		l.setRole(t, scattered(1), "admin")
+		if !isOvertaken {
+			l.setRole(t, scattered(1), "guest")
+		}
+		q.DryRun, q.Plan = true, ""
+		shown, err := l.ImportDevices(t.Context(), q)
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.setRole(t, scattered(1), "guest")
+		q.DryRun, q.Plan = false, shown.Plan
+		if _, err := l.ImportDevices(t.Context(), q); errors.Is(err, admin.ErrRefused) != isOvertaken {
+			t.Errorf("overtaken %v: got %v", isOvertaken, err)
+		}
 	}
 }
