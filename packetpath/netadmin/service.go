@@ -11,7 +11,7 @@
 //	file.go        networks as files; file_plan.go makes the commands for one, tests.go runs the tests of networks
 //	import.go      tables of devices; import_plan.go compares their rows with the network
 //	gateways.go    routes through gateways; services.go has services, policy.go the policy
-//	admission.go   lets devices in by an invitation or a sign-in
+//	admission.go   lets devices in by an invitation or a sign-in; people.go makes policies follow the new name of a person
 //	ends.go        revokes access that has ended, and forgets ephemeral devices
 //	last_seen.go   records when devices were last seen; watches.go lists the watched ones, owners.go changes their owners
 //	identities.go  controller identities other than the root's

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -133,9 +135,54 @@ func (a *Service) Arrive(ctx context.Context, who *Person) error {
 	}
 	attempt := &admin.Attempt{By: who.Name}
 	return a.records.EditIfNeeded(guard.By(admin.WithAttempt(ctx, attempt), guard.SignIn), "note a sign-in", func(tx *records.Tx) error {
+		if err := followInPolicies(tx, who); err != nil {
+			return err
+		}
 		attempt.What = arrive(tx, who)
 		return nil
 	})
+}
+
+var errExceptionLost = &Rejection{
+	http.StatusConflict, "Your address has changed, and the policy of a network has an exception for the old one. " +
+		"Log in again. If that does not help, ask an operator to add the new address to the exception.",
+}
+
+// renameOf returns how the name of a person differs from the one that policies know, or nil. Before the first login with an account, their
+// devices may have the subject as their owner.
+func renameOf(tx *records.Tx, who *Person) *netadmin.PersonRename {
+	key, former := accountKey(&who.Profile), subjectPrefix+who.Subject
+	if account := records.Accounts.Get(tx, key); account != nil {
+		former = account.Name
+	}
+	if former == who.Name {
+		return nil
+	}
+	otherHas := func(name string) bool {
+		for other := range records.Accounts.All(records.In(tx.State)) {
+			if other.Name == name && other.Key != key {
+				return true
+			}
+		}
+		return false
+	}
+	return &netadmin.PersonRename{Former: former, Name: who.Name, Owns: who.owns, OtherHas: otherHas}
+}
+
+// followInPolicies puts the new name of a person into the policies of all networks, also of those in which they have no device yet.
+func followInPolicies(tx *records.Tx, who *Person) error {
+	rename := renameOf(tx, who)
+	if rename == nil || barredAs(tx, who) != "" {
+		return nil
+	}
+	for n := range tx.State.Networks.Networks() {
+		commands, err := rename.Commands(tx.State.Networks, n.Network)
+		if err != nil {
+			return errExceptionLost
+		}
+		tx.Add(commands...)
+	}
+	return nil
 }
 
 const maxFormerNames = 3

@@ -98,6 +98,11 @@ func (a *Service) signIn(tx *records.Tx, who *Person, id vl2.NetworkID, device A
 	case isIn && d.Until == 0 && !isFinalized(tx.State): // an operator has exempted it, and without grants it would get an end
 		return nil
 	}
+	if n, ok := tx.State.Networks.Network(id); ok { // a login to the console without a quorum has not updated the policy
+		if rename := renameOf(tx, who); rename != nil && rename.Check(n.Network) != nil {
+			return errExceptionLost
+		}
+	}
 	terms := &netadmin.Admission{Kind: network.FromSignIn, Name: CleanName(device.Name), For: seconds(policy.ForSeconds), Owner: who.Name}
 	terms.Tags, terms.Untag = tagsOf(policy, who)
 	if isFinalized(tx.State) {
