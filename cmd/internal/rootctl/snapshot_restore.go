@@ -61,7 +61,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	outageFlag(c, &o.alone)
 	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the backup, by name or ID; may be repeated")
 	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the backup was saved")
-	c.Flags().BoolVar(&o.forgotten, "forgotten", false, "authorize devices again that were forgotten since; blocked ones stay blocked")
+	c.Flags().BoolVar(&o.forgotten, "forgotten", false, "authorize devices again that were forgotten since, but none that is blocked now")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c
 }
