@@ -1,6 +1,7 @@
 package packetpath_test
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -144,6 +145,23 @@ func TestCutOffMemberDoesNotResetAClientThatHasLeft(t *testing.T) {
 		}
 		if got := l.count(packetpath.PathResets) - resets; got != 0 {
 			t.Errorf("the client is reset %d times", got)
+		}
+	})
+}
+
+// The long round trip must not send the client to a root that it cannot reach either, nor keep it away afterwards.
+func TestClientIsResetWhenItsMemberWithdrawsAndReturns(t *testing.T) {
+	inLabOfThree(t, func(l *lab, cutOff *atomic.Bool) {
+		c := &measuringClient{client: l.client(1, "192.0.2.7:40000").attach()}
+		cutOff.Store(true)
+		c.reports()
+		c.sendHello()
+		c.reports()
+		cutOff.Store(false)
+		c.reports()
+		c.reports()
+		if reasons := c.reasons(); !slices.Contains(reasons, "member_withdrawn") || !slices.Contains(reasons, "member_back") {
+			t.Errorf("the client was reset for %v, want member_withdrawn and member_back", reasons)
 		}
 	})
 }

@@ -2,11 +2,13 @@ package packetpath_test
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -106,4 +108,27 @@ func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
 			t.Errorf("after the restart, the client is at member %d, want 1", member)
 		}
 	})
+}
+
+// A client may restart without a HELLO to the member that knows its partners.
+func TestPartnersAreResetWhenKeepalivesStop(t *testing.T) {
+	for reason, goOn := range map[string]func(*steeredLab, *probedClient){
+		"peer_silent": func(*steeredLab, *probedClient) { time.Sleep(10 * time.Second) },
+		"peer_moved": func(l *steeredLab, device *probedClient) {
+			device.at = l.nodes[1]
+			started(device.client).liveWithPulse(10 * time.Second)
+		},
+	} {
+		inSteeredLab(t, func(l *steeredLab) {
+			device, partner := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000")).client
+			device.raw(frame(device.client, partner, 0))
+			device.reports()
+			device.liveWithPulse(15 * time.Second)
+			goOn(l, device)
+			hasReason := func(r admin.Reset) bool { return r.Reason == reason }
+			if resets := l.root.Resets(partner.ID.Address); !slices.ContainsFunc(resets, hasReason) {
+				t.Errorf("the partner has the resets %v, want one for %s", resets, reason)
+			}
+		})
+	}
 }

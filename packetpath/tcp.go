@@ -72,7 +72,7 @@ func (w *worker) helloOverTCP(a vl1.Address, from origin) {
 
 // noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and the other roots
 // must learn another endpoint with each new connection, and when UDP is back. A reset does both. before is the path that relays used until
-// now, or nil.
+// now, or nil. Its partners were reset a minute ago, when its UDP fell silent.
 func (w *worker) noticeConnection(s *session, at, before *path) {
 	w.noteRelayOfOtherRoot(s, at, before)
 	usedTCP := before != nil && before.tcp
@@ -80,9 +80,6 @@ func (w *worker) noticeConnection(s *session, at, before *path) {
 		return
 	}
 	w.root.reportSign(reset.TCPChanged, s, at)
-	if before != nil && !usedTCP {
-		w.reportToPartners(reset.PeerOnTCP, s)
-	}
 }
 
 // noteRelayOfOtherRoot remembers the direct path of a client whose packets have begun to come from the TCP relay of another root.

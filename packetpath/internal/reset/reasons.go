@@ -25,7 +25,6 @@ const (
 	PeerRestarted
 	PeerMoved
 	PeerSilent
-	PeerOnTCP
 	HubChanged
 	EndpointClosed
 	RootFailed
@@ -191,10 +190,6 @@ var rules = [reasonCount]Rule{
 	},
 	PeerSilent: {
 		Name: "peer_silent", Sign: "one of its peers no longer answers its member",
-		Limit: LimitOthers, Urgency: DirectPath, IsOwed: true,
-	},
-	PeerOnTCP: {
-		Name: "peer_on_tcp", Sign: "one of its peers has lost UDP",
 		Limit: LimitOthers, Urgency: DirectPath, IsOwed: true,
 	},
 	HubChanged: {
