@@ -104,7 +104,7 @@ func (w *worker) lookAround(l *lookout, hasClients bool) {
 		next.via, next.viaRoot = o.to, o.Root
 	}
 	inMinority := w.listenToMembers(l)
-	next.isWithdrawn = inMinority && !next.hasOtherRoot() || w.now < l.roots.accusedUntil
+	next.isWithdrawn = (inMinority && !next.hasOtherRoot()) || w.now < l.roots.accusedUntil
 	next.withdrawnMs = w.around.withdrawnMs
 	if next.isWithdrawn && !w.around.isWithdrawn {
 		next.withdrawnMs = w.now

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
@@ -54,10 +55,13 @@ func (svc *Service) AdoptNetworks(ctx context.Context, q *admin.NetworksAdoption
 	}, func(r fsm.Response) bool {
 		return errors.Is(r.Err, network.ErrExists) && createdMeanwhile(r, q, len(existing))
 	})
-	if err == nil && !q.DryRun { // the answer is a list of IDs
-		svc.logWarnings("adopted networks may need attention", request.Effects())
+	if err != nil || q.DryRun {
+		return existing, err
 	}
-	return existing, err
+	if warnings := admin.Warnings(request.Effects()); len(warnings) > 0 { // the answer is only a list of IDs
+		svc.out.Warn("adopted networks may need attention", "reason", strings.Join(warnings, "; "))
+	}
+	return existing, nil
 }
 
 // takeover returns the command that makes the cluster the controller of the networks, or nil if none is needed.

@@ -110,15 +110,15 @@ func (svc *Service) changedNetwork(o *outcome, from origin) (*admin.Network, err
 	if from == fromOperator {
 		n.Warnings = admin.Warnings(o.effects())
 	} else {
-		svc.logWarnings("a change by a front end may be a mistake", o.effects(), "network", o.id)
+		svc.logFrontEndWarnings(o)
 	}
 	return n, nil
 }
 
-// logWarnings logs the effects of a change whose answer has no place for them.
-func (svc *Service) logWarnings(message string, effects []admin.Effect, args ...any) {
-	if warnings := admin.Warnings(effects); len(warnings) > 0 {
-		svc.out.Warn(message, append(args, "reason", strings.Join(warnings, "; "))...)
+// logFrontEndWarnings logs the effects of a change, because the answer to a front end has no place for them.
+func (svc *Service) logFrontEndWarnings(o *outcome) {
+	if warnings := admin.Warnings(o.effects()); len(warnings) > 0 {
+		svc.out.Warn("a change by a front end may be a mistake", "network", o.id, "reason", strings.Join(warnings, "; "))
 	}
 }
 

@@ -35,7 +35,7 @@ func (svc *Service) changeDevices(ctx context.Context, q *admin.DeviceChanges, f
 		}
 	}
 	if from == fromFrontEnd && o.movesRightsOf(q) {
-		svc.logWarnings("a change by a front end may be a mistake", o.effects(), "network", o.id)
+		svc.logFrontEndWarnings(o)
 	}
 	return list, nil
 }
