@@ -119,15 +119,16 @@ func TestImportAndExport(t *testing.T) {
 }
 
 func TestPlainNameTakesNoDeviceFromAPerson(t *testing.T) {
-	l := newImportLab(t, "10.1.0.0/24")
-	l.must("address,owner\n1000000001,ann@example.com\n1000000002,id:7 (ann)\n1000000003,Ben", "3 added, 0 changed, 0 unchanged; 3 authorized")
-	r, err := l.try("address,owner\n1000000001,Ann\n1000000002,Ann\n1000000003,Ann")
-	if err != nil || !strings.Contains(strings.Join(admin.Warnings(r.Effects), "\n"), "a name does not replace") {
-		t.Fatalf("the import returns %+v, %v; want a warning", r, err)
-	}
-	for a, want := range map[vl1.Address]string{0x1000000001: "ann@example.com", 0x1000000002: "id:7 (ann)", 0x1000000003: "Ann"} {
-		if got := l.device(a).Owner; got != want {
-			t.Errorf("%v belongs to %q, want %q", a, got, want)
+	for _, owner := range []string{"ann@example.com", "id:7 (ann)"} {
+		l := newImportLab(t, "10.1.0.0/24")
+		laptop := network.Device{Network: l.id, Address: 0x1000000001, Authorized: true, Owner: owner}
+		add := fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceOwner, To: laptop}}}
+		if _, err := l.log.Change(t.Context(), "add a device", add); err != nil {
+			t.Fatal(err)
+		}
+		l.must("address,owner\n1000000001,Ann", "0 added, 0 changed, 1 unchanged", "a name does not replace")
+		if got := l.device(laptop.Address).Owner; got != owner {
+			t.Errorf("the device of %q now belongs to %q", owner, got)
 		}
 	}
 }
