@@ -39,10 +39,10 @@ type probeRequest struct {
 }
 
 const (
-	maxProbes      = 64 // at one member
-	probeFor       = observeWithin + why.LongestTurn + time.Second
-	resendEvery    = 180 // ms; a client answers one ECHO in 166 ms
-	rulesLostAfter = 500 // ms without an answer to a test packet
+	maxProbes      = 64              // at one member
+	probeFor       = 4 * time.Second // after the last request
+	resendEvery    = 180             // ms; a client answers one ECHO in 166 ms
+	rulesLostAfter = 500             // ms without an answer to a test packet
 	targetWithin   = 1500 * time.Millisecond
 )
 
@@ -243,6 +243,7 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.Device, q *probeRequest) *probe {
 	key := probeKey{q.ID, q.Device}
 	if p := c.probes.get(key); p != nil {
+		p.expiry.Reset(probeFor)
 		return p
 	}
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}

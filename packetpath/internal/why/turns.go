@@ -5,8 +5,8 @@ import "time"
 // The sender's turn lasts for leastTurn and two round trips to each device: at their first contact, both ask for the other's identity.
 const (
 	leastTurn = 800 * time.Millisecond
-	// LongestTurn bounds it for devices that are far from their members.
-	LongestTurn = 1600 * time.Millisecond
+	// longestTurn bounds it for devices that are far from their members.
+	longestTurn = 1600 * time.Millisecond
 )
 
 // Turns lets the sender send before the receiver does, as in a real connection. A frame of the receiver would teach the sender a new
@@ -31,7 +31,7 @@ func (t *Turns) ReceiverMayBegin(o *Observation, now time.Duration) bool {
 	case t.hasEnded: // what follows has changed the paths
 	case o.Receiver.Seen.Has(HearsPeer), o.Receiver.Relayed != 0:
 		t.hasEnded, t.Delay = true, waited
-	case waited >= min(leastTurn+2*(o.Sender.RoundTrip+o.Receiver.RoundTrip), LongestTurn):
+	case waited >= min(leastTurn+2*(o.Sender.RoundTrip+o.Receiver.RoundTrip), longestTurn):
 		t.hasEnded, t.FoundDeadPath = true, o.Sender.Seen.Has(SendsToPeer)
 	}
 	return t.hasEnded

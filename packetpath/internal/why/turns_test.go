@@ -19,7 +19,7 @@ func TestTurns(t *testing.T) {
 		"frames vanish":       {seen: Observation{Sender: sends}, lasts: leastTurn, wantDead: true},
 		"no frame leaves":     {lasts: leastTurn},
 		"a far receiver":      {seen: Observation{Sender: sends, Receiver: Report{RoundTrip: 200 * ms}}, lasts: 1200 * ms, wantDead: true},
-		"a very far receiver": {seen: Observation{Sender: sends, Receiver: Report{RoundTrip: 900 * ms}}, lasts: LongestTurn, wantDead: true},
+		"a very far receiver": {seen: Observation{Sender: sends, Receiver: Report{RoundTrip: 900 * ms}}, lasts: longestTurn, wantDead: true},
 	} {
 		const began = 5 * time.Second
 		var turns Turns
