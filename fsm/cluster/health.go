@@ -25,6 +25,8 @@ const (
 	// probeEvery is the time in which a member probes the public endpoints of every other one. While all answer, it probes only two in
 	// that time.
 	probeEvery = 15 * time.Second
+	// missedByLink is the silence from which the link has missed something of a member.
+	missedByLink = 1200 * time.Millisecond
 )
 
 // healthReport is a report on its way to the leader.
@@ -187,13 +189,26 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 			}
 		}
 	}
+	if !h.saysAnything(p) {
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.probes[o.ID] = p
 }
 
+// saysAnything reports whether a probe tells something about the endpoints of a member. If the link misses that member, too, the cause
+// may be here. The result would then outlast the outage, and keep devices from a member that works.
+func (h *health) saysAnything(p fsm.Probe) bool {
+	silence, wasHeard := h.link.Silence(uint16(p.Member))
+	return p.Answered != 0 || !wasHeard || silence < missedByLink
+}
+
 // updateProbe takes the result of a probe out of turn.
 func (h *health) updateProbe(member table.MemberID, asked, answered uint32) {
+	if !h.saysAnything(fsm.Probe{Member: member, Asked: asked, Answered: answered}) {
+		return
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.probes[member] = fsm.Probe{Member: member, Asked: asked, Answered: answered, RTT: h.probes[member].RTT}
