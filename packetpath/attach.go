@@ -204,6 +204,7 @@ func (w *worker) observe(s *session, at *path) {
 		return
 	}
 	s.observed.set(w.now)
+	s.readyStandby.Store(0)
 	s.considerSoon(w.now) // a new address or planet can change the decision
 	protocol, major, minor, revision := unpackVersion(s.version.Load())
 	o := fsm.Observation{
@@ -499,6 +500,9 @@ func (w *worker) take(s *session, at *path) {
 
 // takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
 func (w *worker) takeFrom(member table.MemberID, s *session, at *path) {
+	if s.claimed.since(w.now) > stampPrecision {
+		w.notifyAbout(member, kindPartnersWanted, s.familyOf(at))
+	}
 	s.reach.NoteFormer(member)
 	s.claimed.set(w.now)
 	w.take(s, at)

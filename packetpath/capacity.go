@@ -39,7 +39,7 @@ func (w *worker) addSession(s *session, from origin, isHello bool) *session {
 		return nil
 	}
 	// Own devices may have gone beyond the limit, or another worker may have evicted the same stranger.
-	if victim != nil && r.sessions.len() >= int(r.sessions.max) {
+	if victim != nil && int64(r.sessions.len()) >= r.sessions.limit() {
 		if second := w.strangerToEvict(); second != nil {
 			w.endSession(second)
 		}

@@ -69,6 +69,8 @@ func (w *worker) runChecks(c *checks) {
 			w.checkPath(c, e)
 		case e.stopped != nil:
 			w.followKeepalive(e.s, e.stopped)
+		case e.hasArrived && w.isBehind():
+			c.add(reset.KeepaliveOverdue, e)
 		case e.hasArrived:
 			w.root.reportSign(reset.ArrivalUnconfirmed, e.s, nil)
 		default:
@@ -101,7 +103,7 @@ func (w *worker) requestDoubt(s *session, at *path) {
 // mayDoubt reports whether a path can be tested, and has not failed already. Clients before 1.10.3 test their paths by themselves.
 func (w *worker) mayDoubt(s *session, at *path) bool {
 	usable := at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now)
-	return usable && s.settled() && w.testsPaths() && w.isClient(s)
+	return usable && s.settled() && w.testsPaths() && w.isClient(s) && !w.isBehind()
 }
 
 // doubt begins to test a path.
@@ -128,10 +130,11 @@ func (w *worker) checkPath(c *checks, e check) {
 	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
 	isWidespread := c.silence.IsWidespread(w.now)
 	switch {
-	case heard && isWidespread: // the loss was not on the client's line
+	case heard && (isWidespread || w.isBehind()): // the loss was not on the client's line
 	case heard:
 		s.noteEchoes(e.echoes)
 	case at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now): // the answer no longer matters
+	case w.isBehind(): // it may have been lost here. The cause of the test recurs
 	case e.echoes < s.echoesNeeded(), isWidespread && w.now-e.sinceMs < reset.Patience:
 		w.echoDoubted(c, e)
 	default:

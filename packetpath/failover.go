@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -70,8 +71,7 @@ type Failover struct {
 	ended        []ended                   // epochs whose peers are not collected yet
 	offers       map[table.MemberID]*offer // see failover_offers.go
 	steps        []fsm.Handoff
-	budget       float64 // pushes that may be sent now
-	sweptMs      int64   // when a closed endpoint last caused a sweep
+	sweptMs      int64 // when a closed endpoint last caused a sweep
 	shown        atomic.Pointer[[]FailoverReport]
 }
 
@@ -112,7 +112,7 @@ type ended struct {
 type lost struct {
 	peer   vl1.Address
 	of     *FailoverReport
-	seen   uint32 // as in [table.Record]
+	seen   uint32 // as in [table.Record]; the highest value if it answers its standby here
 	v4, v6 bool   // families that it had at that member
 	late   bool   // another member should take it, but this one was its standby, too
 }
@@ -219,9 +219,7 @@ func (c *Failover) show() {
 
 // work runs the steps that are due: self-redirects first, then further pushes, then first pushes.
 func (c *Failover) work() {
-	rate := float64(c.w.root.view.State().Settings.RescueRate)
-	perTick := rate * failoverTick.Seconds()
-	c.budget = min(c.budget+perTick, max(1, 2*perTick))
+	c.w.root.pacer.Limit(pace.Failover, failoverLimit(c.w.root.view.State()))
 	via := c.via()
 	for _, q := range [...]*fifo{&c.pinning, &c.blocked} {
 		for o := range q.popDue(c.w.now) {
@@ -243,7 +241,7 @@ func (c *Failover) work() {
 			c.again(o, try, via)
 		}
 	}
-	for c.budget >= 1 && len(c.waiting) > 0 {
+	for len(c.waiting) > 0 && c.hasBudget() {
 		o := strandedPeer{lost: c.waiting[len(c.waiting)-1], since: c.w.now}
 		if c.waiting = c.waiting[:len(c.waiting)-1]; len(c.waiting) == 0 {
 			c.waiting = nil // free the memory
@@ -264,6 +262,22 @@ func (c *Failover) work() {
 	}
 }
 
+// failoverLimit returns rescue_rate, or 0 if no operator has set it.
+func failoverLimit(state *fsm.State) int {
+	return rateIfSet(state, "rescue_rate", state.Settings.RescueRate)
+}
+
+func (c *Failover) hasBudget() bool { return c.w.root.pacer.Allows(pace.Failover, c.w.now) }
+
+func (c *Failover) spend() { c.w.root.pacer.Spend(pace.Failover) }
+
+// mayRetry reports whether a peer may get a further push. One that has not followed the first is probably offline, so it waits for those
+// that have had none, unless it answers its standby.
+func (c *Failover) mayRetry(o *strandedPeer) bool {
+	isItsTurn := len(c.waiting) == 0 || c.w.root.standbyPath(o.peer) != nil
+	return isItsTurn && c.w.now-o.last >= callAgain && c.hasBudget()
+}
+
 // again checks a stranded peer after a push.
 func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	at, settled := c.settledAt(&o)
@@ -282,9 +296,9 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	case c.w.now-o.since >= failoverGiveUp:
 		c.w.inc(RescuesGivenUp)
 		o.of.GivenUp++
-	case o.stuck && len(via) > 0:
+	case o.stuck && len(via) > 0 && c.hasBudget():
 		c.push(o, try, via)
-	case try+1 < len(pushTimes) && c.w.now-o.since >= o.tries()[try+1]:
+	case try+1 < len(pushTimes) && c.w.now-o.since >= o.tries()[try+1] && c.mayRetry(&o):
 		c.push(o, try+1, via)
 	default:
 		c.expect(&o)
@@ -379,12 +393,12 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		c.wait(o, try)
 		return
 	}
-	key, err := w.root.self.Agree(&rec.Key)
+	key, err := c.keyFor(&rec)
 	if err != nil {
 		c.found(&o, 0) // the key is invalid
 		return
 	}
-	c.budget--
+	c.spend()
 	if c.mayPush(&o, &rec) && c.sendPush(&o, try, near, via, &key) {
 		if o.last == 0 {
 			o.of.Pushed++

@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 )
 
@@ -9,9 +10,6 @@ import (
 // seconds offers itself, by a knock. That takes no peer from a member that lives: the peer keeps the path there if it answers, and a standby
 // that is cut off claims a long round trip (takeover.go). The redirects that make the move last follow when the log has declared the member
 // down.
-
-// offersAhead bounds the offers in the queue of resets. The member may be back before later ones are due.
-const offersAhead = 2 * resetsPerTick
 
 // offer holds the peers of a silent member for which this member is the standby.
 type offer struct {
@@ -37,6 +35,7 @@ func (c *Failover) offerToLost() {
 			c.offers[member] = &offer{sinceMs: w.now, shardsLeft: sessionShards}
 		}
 	}
+	offersAhead := w.root.pacer.Rate(pace.Resets) / 4 // in the queue of resets. The member may be back before later ones are due
 	for member, o := range c.offers {
 		for o.shardsLeft > 0 && w.root.resets.Len() < offersAhead {
 			o.shardsLeft--

@@ -89,7 +89,7 @@ func (c *Failover) pinOtherFamily(o strandedPeer) {
 		return
 	}
 	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
-		c.budget--
+		c.spend()
 		c.selfRedirect(s, at, to, nil, c.lostFamilies(&o, s, at))
 	}
 }

@@ -14,6 +14,14 @@ import (
 
 func (q *fifo) push(o strandedPeer) { q.all = append(q.all, o) }
 
+// keyFor returns the key for packets to a peer. A standby has it already, and an agreement costs more than all the packets of a push.
+func (c *Failover) keyFor(rec *table.Record) (vl1.Key, error) {
+	if s := c.w.root.sessions.get(rec.Address); s != nil && s.id.Key == rec.Key {
+		return s.key, nil
+	}
+	return c.w.root.self.Agree(&rec.Key)
+}
+
 // sendDirect sends a direct packet to the endpoint in the log.
 func (c *Failover) sendDirect(o *strandedPeer, rec *table.Record, key *vl1.Key) {
 	w := c.w
@@ -137,15 +145,15 @@ func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, 
 // callIfDue repeats the knock or the invitation. First pushes have priority.
 func (c *Failover) callIfDue(o *strandedPeer) {
 	pause := max(callAgain, (c.w.now-o.since)/4)
-	if c.w.now-o.called < pause || c.budget < 1 || len(c.waiting) > 0 {
+	if c.w.now-o.called < pause || len(c.waiting) > 0 || !c.hasBudget() {
 		return
 	}
 	var rec table.Record
 	if !c.w.root.view.Peer(o.peer, &rec) {
 		return
 	}
-	if key, err := c.w.root.self.Agree(&rec.Key); err == nil {
-		c.budget--
+	if key, err := c.keyFor(&rec); err == nil {
+		c.spend()
 		c.call(o, c.near(o, 0), &key)
 	}
 }
@@ -166,7 +174,8 @@ func (c *Failover) call(o *strandedPeer, near *path, key *vl1.Key) {
 		return
 	}
 	if s != nil {
-		s.standby.Store(nil) // a standby does not answer the ECHO
+		w.endStandby(s) // neither a standby nor a member that probes answers the ECHO
+		s.cancelProbes()
 	}
 	for i, had := range [2]bool{o.v4, o.v6} {
 		v6 := i == 1

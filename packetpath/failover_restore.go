@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 )
 
 // After a restore, all peers are stranded: in the log they belong to members of the previous epoch. Some clients use an address that now
@@ -96,7 +97,8 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 		return
 	}
 	awaited, arrived, found := c.awaited(), c.arrivedAfter(), 0
-	oldest, most := recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*state.Settings.RescueRate, func(f func(uint32)) {
+	rate := cmp.Or(failoverLimit(state), pace.Failover.Highest())
+	oldest, most := recentlySeen(state.RestoredSeconds(), state.Settings.KeepAlive, inheritRow*rate, func(f func(uint32)) {
 		c.eachStranded(ctx, state, func(o lost) { f(o.seen) })
 	})
 	c.waiting = slices.Grow(c.waiting, most)

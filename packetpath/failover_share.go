@@ -3,6 +3,7 @@ package packetpath
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -108,6 +109,9 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
 			if o.late { // its successor reports it
 				o.of = &FailoverReport{Dead: o.of.Dead, Epoch: o.of.Epoch, At: o.of.At}
+			}
+			if root.standbyPath(r.Address) != nil {
+				o.seen = math.MaxUint32
 			}
 			o.of.Peers++
 			c.waiting = append(c.waiting, o)

@@ -48,14 +48,19 @@ func (l *lab) rescue(via []netip.AddrPort) {
 	w.Sign(l.PlanetKey)
 	l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 	for _, n := range l.nodes {
-		ctx, cancel := context.WithCancel(context.Background())
-		r := n.Root.NewFailover(func() []netip.AddrPort { return via })
-		done := make(chan struct{})
-		go func() { defer close(done); r.Run(ctx) }()
-		l.Cleanup(func() { cancel(); <-done })
-		l.saviours = append(l.saviours, r)
+		l.rescueAt(n, via)
 	}
 	time.Sleep(time.Second) // all of them see all members up
+}
+
+// rescueAt starts a failover at one member.
+func (l *lab) rescueAt(n *node, via []netip.AddrPort) {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := n.Root.NewFailover(func() []netip.AddrPort { return via })
+	done := make(chan struct{})
+	go func() { defer close(done); r.Run(ctx) }()
+	l.Cleanup(func() { cancel(); <-done })
+	l.saviours = append(l.saviours, r)
 }
 
 // rescues adds up the reports of all members about the last failure.

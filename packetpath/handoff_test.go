@@ -303,3 +303,42 @@ func TestNoResetAfterAFailoverWithoutAnAnswer(t *testing.T) {
 		})
 	}
 }
+
+// The former member gets no keepalives of a client that prefers the other root, so it would never notice that the client has gone.
+func TestPartnersFollowAClientThatMovesByItself(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		a, b := l.partners()
+		time.Sleep(time.Minute)
+		a.at = l.nodes[1]
+		started(a)
+		b.reports()
+		a.roam("198.51.100.7:40000")
+		b.reports()
+		time.Sleep(5 * time.Second)
+		b.reports()
+		if !slices.Contains(b.reasons(), "peer_roamed") {
+			t.Errorf("the partner was reset for %v", b.reasons())
+		}
+	})
+}
+
+// A member that is cut off may withdraw only after the client has tested its path. The client then stays there, although it has answered
+// the offer of its standby.
+func TestOfferIsRepeatedIfTheKeepalivesStayAway(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(1, 1, "192.0.2.7:40000"))
+		c.liveWithPulse(10 * time.Second) // until it has a standby
+		l.nodes[1].Stop()
+		l.silent.Store(2)
+		c.at = l.nodes[0]
+		for end := time.Now().Add(time.Minute); len(c.reasons()) == 0 && time.Now().Before(end); {
+			c.live(time.Millisecond)
+		}
+		started(c.client)
+		l.lose(2)
+		c.live(10 * time.Second)
+		if got := c.reasons(); !slices.Contains(got, "member_lost") || !slices.Contains(got, "arrival_unconfirmed") {
+			t.Errorf("the client was reset for %v", got)
+		}
+	})
+}

@@ -20,7 +20,14 @@ const (
 	hubGateway hubKind = iota // or a bridge
 	hubWatched                // an operator wants to know when it is offline
 	hubBusy                   // it has met more peers than its list holds. Multicast does that to laptops, too
+	hubUnknown                // its list was lost with a process, and its network is small
 	hubKinds
+)
+
+const (
+	// smallNetwork is the number of devices up to which a reset of all of them stands in for a list of partners that was lost.
+	smallNetwork    = 4 * maxPartners
+	hubUsersPerTick = 1_000
 )
 
 // hubLimits bound the resets of a whole network, at each member. One beyond the limit waits, and serves all hubs of its kind.
@@ -31,15 +38,18 @@ var hubLimits = [hubKinds]struct {
 	hubGateway: {1.0 / 10, 6},
 	hubWatched: {1.0 / 60, 6},
 	hubBusy:    {1.0 / 600, 4},
+	hubUnknown: {1.0 / 30, 6},
 }
 
 // hubKindOf returns false for a device that is no hub.
-func hubKindOf(n *network.Network, d *network.Device, hasManyPartners bool) (kind hubKind, isHub bool) {
+func hubKindOf(n *network.Entry, d *network.Device, hasManyPartners, hasLostPartners bool) (kind hubKind, isHub bool) {
 	switch {
 	case d.Bridge, n.HasGateway(d.Address):
 		return hubGateway, true
 	case n.WatchOf(d) > 0:
 		return hubWatched, true
+	case hasLostPartners && n.Authorized <= smallNetwork:
+		return hubUnknown, true
 	}
 	return hubBusy, hasManyPartners
 }
@@ -65,8 +75,13 @@ type hubPass struct {
 	except    [1 + maxPartners]vl1.Address // the hub and its listed partners, which have their own reasons
 }
 
-// reportToUsers has all devices of the networks reset in which a device is a hub.
-func (r *Root) reportToUsers(s *session, now int64) {
+// reportToUsers has all devices of the networks reset in which a device is a hub. If all its direct paths are dead, its partners
+// must relay next, and so become known again.
+func (r *Root) reportToUsers(s *session, allPathsAreDead bool, now int64) {
+	hasLostPartners := s.marks.has(markLostPartners)
+	if allPathsAreDead {
+		s.marks.set(markLostPartners, false)
+	}
 	networks := r.view.State().Networks
 	pass := hubPass{askedMs: now, except: [1 + maxPartners]vl1.Address{s.id.Address}}
 	hasManyPartners := false
@@ -82,7 +97,7 @@ func (r *Root) reportToUsers(s *session, now int64) {
 		if !exists {
 			continue
 		}
-		if kind, isHub := hubKindOf(n.Network, networks.DeviceOrEmpty(id, s.id.Address), hasManyPartners); isHub {
+		if kind, isHub := hubKindOf(n, networks.DeviceOrEmpty(id, s.id.Address), hasManyPartners, hasLostPartners); isHub {
 			pass.hubKey = hubKey{id, kind}
 			r.hubs.add(&pass)
 			r.resets.Wake()

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // reasons returns why the client's member has reset it, the latest reason first.
@@ -63,6 +64,48 @@ func TestUsersOfAHubAreFoundInTheLog(t *testing.T) {
 				if !slices.Equal(near.reasons(), c.near) || !slices.Equal(far.reasons(), c.far) || len(stranger.reasons()) > 0 {
 					t.Errorf("the users were reset for %v and %v, want %v and %v; a device outside the network for %v",
 						near.reasons(), far.reasons(), c.near, c.far, stranger.reasons())
+				}
+			})
+		})
+	}
+}
+
+// A member that has restarted does not know who talks to whom. In a small network it need not.
+func TestSmallNetworkStandsInForLostPartners(t *testing.T) {
+	for _, c := range []struct {
+		name           string
+		hasRestarted   bool
+		furtherDevices int
+		resets         int // after two roams
+	}{
+		{name: "the member knows the partners"},
+		{name: "it has lost them", hasRestarted: true, resets: 1},
+		{name: "the network is large", hasRestarted: true, furtherDevices: 100},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				l.rescue(nil) // publishes a planet
+				l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+				laptop, other := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:40000").attach()
+				l.Apply(authorize(laptop.ID.Address, true))
+				l.Apply(authorize(other.ID.Address, true))
+				for i := range c.furtherDevices {
+					l.Apply(authorize(vl1.Address(0x10_0000_0000+uint64(i)), true))
+				}
+				if c.hasRestarted {
+					l.nodes[0].restart()
+					laptop.reports()
+					other.reports()
+				}
+				for _, address := range []string{"198.51.100.7:40000", "203.0.113.7:40000"} {
+					time.Sleep(time.Minute)
+					laptop = laptop.roam(address)
+					other.reports()
+					time.Sleep(5 * time.Second)
+					other.reports()
+				}
+				if got := other.reasons(); len(got) != c.resets {
+					t.Errorf("the other device was reset for %v, want %d times", got, c.resets)
 				}
 			})
 		})

@@ -24,7 +24,9 @@ import (
 //
 //	head     clock 8 | listen addresses, in the order of their index
 //	session  identity 71 | key | version 8 | planet 8 | heard 8 | observed 8 | probe 1 | unused 24 |
-//	         number of partners 1 | partners, 5 each | number of paths 1 | paths
+//	         number of partners 1 | partners, 5 each | number of paths 1 | paths |
+//	         its last regular HELLO 8 | former members 4 | 1 if partners are lost 1 | its ready standby 4
+//	standby  a session whose only path is the one on which the standby reaches it
 //	path     endpoint | local endpoint | index of the listen address 2 | flags 1 | port in its HELLO 2 | round trip 4 |
 //	         heard 8 | proved 8 | kept 8 | echoed 8 | ID of that ECHO 8
 //	like     peer 5 | group 18 | time 8
@@ -32,6 +34,7 @@ const (
 	recordHead    = 1
 	recordSession = 2
 	recordLike    = 3
+	recordStandby = 4
 )
 
 // unusedHandoffBytes are where older versions describe the handoffs of a session. Handoffs end with the process, as at a restart: only its
@@ -141,7 +144,12 @@ func appendTimes(b []byte, times ...*atomic.Int64) []byte {
 
 // session writes a session, unless another member or a later HELLO will make it again anyway.
 func (e *exporter) session(s *session) {
-	if s.marks.has(markAssumed) || s.standby.Load() != nil {
+	kind, sb := byte(recordSession), s.standby.Load()
+	var standbyPath *path
+	if sb != nil {
+		kind, standbyPath = recordStandby, sb.at.Load()
+	}
+	if s.marks.has(markAssumed) || (sb != nil && standbyPath == nil) {
 		return
 	}
 	b := append(s.id.AppendBinary(e.body[:0]), s.key[:]...)
@@ -159,31 +167,39 @@ func (e *exporter) session(s *session) {
 			}
 		}
 	}
-	b = binary.BigEndian.AppendUint64(s.appendPaths(b), uint64(s.reach.HelloMs()))
-	e.record(recordSession, binary.BigEndian.AppendUint32(b, s.reach.Formers()))
+	if sb != nil {
+		b = s.appendPath(append(b, 1), standbyPath)
+	} else {
+		b = s.appendPaths(b)
+	}
+	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.reach.HelloMs())), s.reach.Formers())
+	b = append(b, byte(index(s.marks.has(markLostPartners))))
+	e.record(kind, binary.BigEndian.AppendUint32(b, s.readyStandby.Load()))
 }
 
 func (s *session) appendPaths(b []byte) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	count := len(b)
-	b = append(b, 0)
+	b = append(b, byte(len(s.paths)))
 	for _, p := range s.paths {
-		var flags byte
-		a := p.addr.Addr()
-		for i, is := range [...]bool{p.confirmed.Load(), s.best.Load() == p, s.bestFor(a).Load() == p, s.main[family(a)].Load() == p, p.tcp} {
-			if is {
-				flags |= 1 << i
-			}
-		}
-		b = vl1.AppendEndpoint(vl1.AppendEndpoint(b, p.addr), netip.AddrPortFrom(p.local, 0))
-		b = append(binary.BigEndian.AppendUint16(b, uint16(p.port)), flags)
-		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, uint16(p.sentTo.Load())), uint32(p.rtt.Load()))
-		b = binary.BigEndian.AppendUint64(appendTimes(b, &p.heard, &p.proved), uint64(p.kept.ms()))
-		b = binary.BigEndian.AppendUint64(appendTimes(b, &p.echoed), p.echoID.Load())
-		b[count]++
+		b = s.appendPath(b, p)
 	}
 	return b
+}
+
+func (s *session) appendPath(b []byte, p *path) []byte {
+	var flags byte
+	a := p.addr.Addr()
+	for i, is := range [...]bool{p.confirmed.Load(), s.best.Load() == p, s.bestFor(a).Load() == p, s.main[family(a)].Load() == p, p.tcp} {
+		if is {
+			flags |= 1 << i
+		}
+	}
+	b = vl1.AppendEndpoint(vl1.AppendEndpoint(b, p.addr), netip.AddrPortFrom(p.local, 0))
+	b = append(binary.BigEndian.AppendUint16(b, uint16(p.port)), flags)
+	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, uint16(p.sentTo.Load())), uint32(p.rtt.Load()))
+	b = binary.BigEndian.AppendUint64(appendTimes(b, &p.heard, &p.proved), uint64(p.kept.ms()))
+	return binary.BigEndian.AppendUint64(appendTimes(b, &p.echoed), p.echoID.Load())
 }
 
 var errNoHead = errors.New("the first record is missing")
@@ -214,6 +230,10 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 			if s := d.session(); d.err == nil && r.sessions.replace(s) {
 				peers = append(peers, s.id.Address)
 			}
+		case kind == recordStandby:
+			if s := d.session(); d.err == nil {
+				r.inheritStandby(s)
+			}
 		case kind == recordLike:
 			peer, group := vl1.AddressFrom(d.take(vl1.AddressLen)), vl1.GroupList(d.take(vl1.GroupLen)).At(0)
 			if seen := d.time(); d.err == nil {
@@ -224,6 +244,20 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 			return nil, fmt.Errorf("read sessions: record of kind %d: %w", kind, d.err)
 		}
 	}
+}
+
+// inheritStandby adds a session as that of a standby. Its path must not count as one of the session, or packets would bring the peer here.
+func (r *Root) inheritStandby(s *session) {
+	if len(s.paths) == 0 || !r.sessions.hasRoomForOthers() {
+		return
+	}
+	sb := &standby{}
+	sb.at.Store(s.paths[0])
+	sb.until.Store(r.clock() + standbyFor)
+	s.paths = nil
+	s.choose()
+	s.standby.Store(sb)
+	r.sessions.insertForOther(s)
 }
 
 // replace inserts s in place of the present session of its address. It returns false if the table is full.
@@ -315,6 +349,10 @@ func (d *importer) session() *session {
 	if len(d.rest) > 0 { // older versions end here
 		s.reach.SetHelloMs(d.time())
 		s.reach.SetFormers(uint32(d.number(4)))
+	}
+	if len(d.rest) > 0 { // or here
+		s.marks.set(markLostPartners, d.number(1) != 0)
+		s.readyStandby.Store(uint32(d.number(4)))
 	}
 	return s
 }

@@ -75,6 +75,9 @@ func (w *worker) checkKeepalive(c *checks, e check) {
 		s.reach.CountAsKeepalive(at.answered.Load())
 		hasCome = true
 	}
+	if !hasCome && w.isBehind() {
+		return // the visit after its next keepalive watches it again
+	}
 	if !s.leaves(at, w.now) { // a drain is no silence
 		c.silence.Note(hasCome, w.now)
 	}

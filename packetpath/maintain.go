@@ -30,6 +30,8 @@ type maintenance struct {
 	resets   *resetter
 	roams    *roamBook
 	hubUsers []vl1.Address // space for one tick
+	load     loadMeter
+	census   census // of the present round
 
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
@@ -44,12 +46,8 @@ type maintenance struct {
 	restTicks int             // that it leaves out
 }
 
-// rttBook holds the budgets of one tick, and the work in progress. The maintenance loop owns it.
+// rttBook holds the work in progress. The maintenance loop owns it.
 type rttBook struct {
-	echoes   int // ECHOs that may be sent in this tick
-	planets  int // planets that may be sent without a HELLO in this tick
-	standbys int // messages to standbys that may be sent in this tick
-
 	checks           checks
 	membersHash      uint64 // see watchMembers
 	membersChangedMs int64
@@ -61,7 +59,7 @@ func newMaintenance(w *worker) *maintenance {
 	m := &maintenance{worker: w, book: &rttBook{}, lookout: lookout{silentTicks: map[table.MemberID]int{}}}
 	m.resets = newResetter(w, &m.book.checks)
 	m.roams = &roamBook{roams: map[roamKey]*roam{}, resets: m.resets}
-	m.hubUsers = make([]vl1.Address, 0, resetsPerTick)
+	m.hubUsers = make([]vl1.Address, 0, hubUsersPerTick)
 	return m
 }
 
@@ -124,6 +122,7 @@ func (m *maintenance) runTick() {
 	book, seen := m.book, m.root.view.State()
 	m.endRest(m.restTicks)
 	m.begin()
+	m.adjustPace(&m.load)
 	m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery)
 	m.runChecks(&book.checks)
 	m.advanceHubs()
@@ -133,7 +132,6 @@ func (m *maintenance) runTick() {
 	book.drains = drains(seen, m.root.member)
 	m.keepLane()
 	m.readmit()
-	book.echoes, book.planets, book.standbys = rttPerTick, planetsPerTick, standbyPerTick
 	m.visitShards(shardsPerTick + m.owedShards)
 	m.owedShards = 0
 	m.offerRoundTrips()
@@ -170,8 +168,13 @@ func (m *maintenance) visitShards(n int) {
 		m.root.sessions.each(m.shard, func(s *session) {
 			m.resets.visit(s)
 			m.visit(s, m.book)
+			m.census.count(s, m.now)
 		})
 		m.shard = (m.shard + 1) % sessionShards
+		if m.shard == 0 {
+			m.endCensus(m.census)
+			m.census = census{}
+		}
 		m.flush() // a delay until the end of the tick would add to the measured round trips
 		m.begin()
 	}
@@ -214,8 +217,8 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.reopenNAT(s)
 	w.keepStandbyOpen(s)
 	w.askStandby(s, book)
-	w.refreshRoundTrip(s, book)
-	w.updatePlanet(s, book)
+	w.refreshRoundTrip(s)
+	w.updatePlanet(s)
 	if book.drains && s.reach.Owed(w.now) == 0 {
 		s.considered.set(w.now) // a member that stops may not make another visit
 	}
@@ -226,6 +229,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 }
 
 func (w *worker) endSession(s *session) {
+	w.endStandby(s)
 	w.root.sessions.remove(s)
 	w.root.access.forget(s)
 	w.revoke(s.id.Address)
@@ -252,13 +256,19 @@ func (w *worker) keepWarm(s *session) {
 	if best == nil || w.root.keepWarm == 0 {
 		return
 	}
+	w.excuseMissedEcho(best)
 	if w.cold(s, best) {
 		if _, ok := w.elsewhere(s.id.Address, s); !ok && !w.lostToOtherMember(s, best) {
 			w.warm(s, best)
 		}
 	}
 	v6 := best.addr.Addr().Is4() // the other family
-	if at := live(s.family(v6), w.now); at != nil && w.cold(s, at) && w.attachedHere(s, v6) {
+	at := live(s.family(v6), w.now)
+	if at == nil {
+		return
+	}
+	w.excuseMissedEcho(at)
+	if w.cold(s, at) && w.attachedHere(s, v6) {
 		w.warm(s, at)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
 	"github.com/rootd/rootd/geo/steer"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -32,10 +33,9 @@ const (
 	// serialProbeGap is the time between any two probes of a client before 1.6, which answers one ECHO a second from all members together.
 	serialProbeGap = 1_500
 
-	// The budget of a member, in probes that it starts. A probe costs four packets with the peer.
-	probeRate          = 750 // per second
-	probeBurst         = 18_000
+	// measurementsAtOnce may run at any rate of probes. At a high one, there may be as many as the probes of a second pay for.
 	measurementsAtOnce = 256
+	leastProbes        = 2 * probesEach // of a measurement with a rival
 
 	sampleQueue   = measurementsAtOnce * 16
 	longestSample = 10_000 // ms: a longer round trip means that the client was asleep
@@ -142,12 +142,12 @@ func (c *handoffManager) measureIfDue(state *fsm.State, s *session, rec *table.R
 		c.adopt(state, s, &p, &measurement{area: now.area, rows: logged})
 		return false
 	}
-	if justMoved || len(c.runs) >= measurementsAtOnce {
+	if justMoved || !c.hasRoomForMeasurement() {
 		s.considerSoon(w.now)
 		return false
 	}
 	members := append(slices.Clone(now.rivals), now.member)
-	if !c.probeBudget.Take(w.now, probesEach*len(members), probeRate, probeBurst) {
+	if !w.root.pacer.Take(pace.Probes, probesEach*len(members), w.now) {
 		if logged != nil {
 			c.adopt(state, s, &p, &measurement{area: now.area, rows: logged})
 			return false
@@ -162,6 +162,15 @@ func (c *handoffManager) measureIfDue(state *fsm.State, s *session, rec *table.R
 	}
 	c.runs[key] = run
 	s.marks.set(measuredMark(v6), true)
+	return false
+}
+
+func (c *handoffManager) hasRoomForMeasurement() bool {
+	pacer := &c.w.root.pacer
+	if len(c.runs) < max(measurementsAtOnce, pacer.Rate(pace.Probes)/leastProbes) {
+		return true
+	}
+	pacer.Want(pace.Probes, c.w.now)
 	return false
 }
 
@@ -234,7 +243,7 @@ func (c *handoffManager) sendProbes(run *measurementRun) {
 		}
 		series.probes++
 		series.lastMs = w.now
-		isPaid := series.probes <= probesEach || c.probeBudget.Take(w.now, 1, probeRate, probeBurst)
+		isPaid := series.probes <= probesEach || w.root.pacer.Take(pace.Probes, 1, w.now)
 		switch member := table.MemberID(series.member); {
 		case !isPaid:
 		case member == w.root.member:
@@ -327,21 +336,17 @@ func (w *worker) queueSample(s *session, sample rttSample) {
 	}
 }
 
-const (
-	rttEvery   = 600_000 // ms without an ECHO after which a peer gets one
-	rttPerTick = 10      // such ECHOs per tick of the maintenance loop: 100 a second
-)
+const rttEvery = 600_000 // ms without an ECHO after which a peer gets one
 
 // refreshRoundTrip sends an ECHO to a peer that has had none for long, so that a change of its route shows.
-func (w *worker) refreshRoundTrip(s *session, b *rttBook) {
-	if b.echoes == 0 || !w.root.view.State().Settings.Steering.Measured {
-		return
-	}
+func (w *worker) refreshRoundTrip(s *session) {
 	at := s.route(w.now)
 	if at == nil || w.now-at.heard.Load() > pathStale || w.now-at.echoed.Load() < rttEvery {
 		return
 	}
-	b.echoes--
+	if !w.root.view.State().Settings.Steering.Measured || !w.root.pacer.Take(pace.RoundTrips, 1, w.now) {
+		return
+	}
 	w.echoAsRelayed(s, at) // another member may serve the peer
 	w.inc(RTTEchoes)
 }

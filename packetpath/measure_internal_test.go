@@ -7,6 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -43,6 +44,9 @@ func crowded(t *testing.T) (*steered, *handoffManager, *table.Record) {
 	return s, &handoffManager{w: s.measuringWorker(1), runs: map[peerFamily]*measurementRun{}}, &rec
 }
 
+// The budget of probes while the pacer does not raise it.
+const probeRate, probeBurst = 750, 18_000
+
 // New peers arrive for a minute, much faster than the budget allows.
 func TestProbesKeepTheirBudget(t *testing.T) {
 	s, c, rec := crowded(t)
@@ -66,7 +70,7 @@ func TestPeersBeyondTheBudget(t *testing.T) {
 		peer = sessionAt(5, rec.V4, rttMs, c.w.now)
 		return peer, c.measureIfDue(s.fsm.View().State(), peer, rec, false)
 	}
-	c.probeBudget.Take(c.w.now, probeBurst, probeRate, probeBurst)
+	c.w.root.pacer.Take(pace.Probes, probeBurst, c.w.now)
 	if _, guess := arrive(guessAbove + 1); !guess {
 		t.Error("a distant peer is not moved by its position")
 	}

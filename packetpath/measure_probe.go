@@ -6,17 +6,14 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // A member probes the peer of another one on request; measure.go shows the packets. It does not answer the ECHO of the peer, and sends its
 // own with hops 1. So the peer learns no path, and stays where it is. Each ECHO follows one of the peer and is not larger, so a forged
 // source address gets no more bytes than were sent in its name.
-const (
-	expectFor = 5_000 // ms after a request in which packets of the peer belong to the probe
-	// probeSessions is the percentage of the sessions above which probes get none. The rest is for peers that attach here.
-	probeSessions = 90
-)
+const expectFor = 5_000 // ms after a request in which packets of the peer belong to the probe
 
 // probedPeer is the state of a peer that this member probes.
 type probedPeer struct {
@@ -44,7 +41,7 @@ type sentEcho struct {
 
 // probeForMember prepares one probe of a peer of another member.
 func (w *worker) probeForMember(asker table.MemberID, f peerFamily) {
-	s, isNew := w.sessionForMember(f.peer, probeSessions)
+	s, isNew := w.sessionForMember(f.peer)
 	if s == nil {
 		return
 	}
@@ -69,15 +66,15 @@ func (p *probedPeer) request(asker table.MemberID, v6 bool, now int64) {
 	f.asker, f.untilMs, f.requested = asker, now+expectFor, min(f.requested+1, probesEach)
 }
 
-// sessionForMember returns the session of a peer of another member, and creates it while less than a percentage of the sessions is used.
-// It returns nil if there is no room, or if the peer is unknown.
-func (w *worker) sessionForMember(peer vl1.Address, percent int) (s *session, isNew bool) {
+// sessionForMember returns the session of a peer of another member, and creates it if this member has the room and the time. It returns
+// nil if not, or if the peer is unknown. The other member asks again.
+func (w *worker) sessionForMember(peer vl1.Address) (s *session, isNew bool) {
 	r := w.root
 	if s = r.sessions.get(peer); s != nil {
 		return s, false
 	}
 	id, ok := w.identity(peer)
-	if !ok || int64(r.sessions.len())*100 >= int64(r.limits.MaxSessions)*int64(percent) {
+	if !ok || !r.sessions.hasRoomForOthers() || !r.pacer.Take(pace.Sessions, 1, w.now) {
 		return nil, false
 	}
 	key, err := r.self.Agree(&id.Key)
@@ -86,7 +83,7 @@ func (w *worker) sessionForMember(peer vl1.Address, percent int) (s *session, is
 	}
 	created := w.newSession(id, key)
 	created.heard.Store(w.now)
-	s = r.sessions.insert(created)
+	s = r.sessions.insertForOther(created)
 	return s, s == created
 }
 
@@ -216,6 +213,18 @@ func (s *session) endProbes(now int64) (isUnused bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return peer.ownsSession && len(s.paths) == 0 && s.standby.Load() == nil
+}
+
+// cancelProbes makes the next ECHO of the peer count as its arrival.
+func (s *session) cancelProbes() {
+	if !s.marks.has(markProbed) {
+		return
+	}
+	if peer := s.measuring.Load().probed.Load(); peer != nil {
+		peer.mu.Lock()
+		defer peer.mu.Unlock()
+		peer.families = [2]probedFamily{}
+	}
 }
 
 func (p *probedPeer) until() int64 {

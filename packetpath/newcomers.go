@@ -221,8 +221,11 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 func (w *worker) newSession(id vl1.Identity, key vl1.Key) *session {
 	s := &session{id: id, key: key}
 	var rec table.Record
-	if w.root.view.State().PeerKeyless(id.Address, &rec) {
+	if state := w.root.view.State(); state.PeerKeyless(id.Address, &rec) {
 		s.takeVersion(&rec)
+		at, _ := attachedAnywhere(state, &rec)
+		wasServed := rec.V4.IsValid() || rec.V6.IsValid()
+		s.marks.set(markLostPartners, wasServed && (at == 0 || at == w.root.member)) // another member would send them
 	}
 	return s
 }

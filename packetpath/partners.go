@@ -22,6 +22,9 @@ const (
 	findPartnersFor = 100_000
 
 	pendingPartner = 1 << 40 // a flag beside the address: its member has not confirmed the new introduction
+
+	// lostPartners stands for markLostPartners in a message. No device has this address.
+	lostPartners vl1.Address = 0xff_0000_0000
 )
 
 // partners belongs to the session of a peer that was introduced or has roamed. Any worker may use it.
@@ -102,6 +105,7 @@ func (s *session) addPartner(a vl1.Address) bool {
 	isNew := s.partnersOrNew().add(a)
 	if isNew {
 		s.stood.set(0) // the next message to its standby is due, with the list
+		s.readyStandby.Store(0)
 	}
 	return isNew
 }
@@ -173,7 +177,7 @@ func (w *worker) reportToPartners(why reset.Reason, s *session) {
 	if !w.isClient(s) {
 		return
 	}
-	w.root.reportToUsers(s, w.now)
+	w.root.reportToUsers(s, why == reset.PeerSilent, w.now) // a client that restarts keeps its first port
 	if p := s.partners.Load(); p != nil {
 		for partner := range p.all {
 			w.reportToMember(why, partner)
@@ -236,16 +240,18 @@ func (w *worker) partnerRoamed(resets *resetter, e roamedPartner) {
 
 // sendPartners sends the partners of a peer, oldest first, to a member that serves it next.
 func (w *worker) sendPartners(to table.MemberID, s *session) {
-	p := s.partners.Load()
-	if p == nil || p.added.Load() == 0 {
-		return
+	b := s.id.Address.Append(w.longMessage[:0])
+	if s.marks.has(markLostPartners) && w.root.view.State().Feature() >= reasonsLevel {
+		b = lostPartners.Append(b)
 	}
-	var space [(1 + maxPartners) * vl1.AddressLen]byte
-	b := s.id.Address.Append(space[:0])
-	for partner := range p.all {
-		b = partner.Append(b)
+	if p := s.partners.Load(); p != nil {
+		for partner := range p.all {
+			b = partner.Append(b)
+		}
 	}
-	w.notify(to, kindPartners, b)
+	if len(b) > vl1.AddressLen {
+		w.notify(to, kindPartners, b)
+	}
 }
 
 // partnersFromMember handles that message.
@@ -258,6 +264,10 @@ func (w *worker) partnersFromMember(b []byte) {
 		return
 	}
 	for b = b[vl1.AddressLen:]; len(b) > 0; b = b[vl1.AddressLen:] {
-		s.partnersOrNew().add(vl1.AddressFrom(b))
+		if partner := vl1.AddressFrom(b); partner == lostPartners {
+			s.marks.set(markLostPartners, true)
+		} else {
+			s.partnersOrNew().add(partner)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -15,10 +16,9 @@ import (
 // client with a newer one attaches it to its answer.
 
 const (
-	maxWorlds      = vl1.MaxPacket - 128 // bytes in one OK(HELLO)
-	lateWorldsMax  = 10_000              // ms for which a HELLO may wait for the worlds that its sender needs
-	nudgeEvery     = 60_000              // ms between two calls of nudge for one client
-	planetsPerTick = 100                 // sent per tick of the maintenance loop: 1,000 a second
+	maxWorlds     = vl1.MaxPacket - 128 // bytes in one OK(HELLO)
+	lateWorldsMax = 10_000              // ms for which a HELLO may wait for the worlds that its sender needs
+	nudgeEvery    = 60_000              // ms between two calls of nudge for one client
 )
 
 // worldsFor returns the worlds that are newer than those in a HELLO, or nil. It may allocate, because that is rare.
@@ -68,9 +68,9 @@ func (w *worker) sendWorlds(s *session, at *path, request uint64, worlds []byte)
 
 // updatePlanet sends the current planet to a client with an older one. It uses each request only once: a client that does not take the planet gets
 // it again after its next request.
-func (w *worker) updatePlanet(s *session, b *rttBook) {
+func (w *worker) updatePlanet(s *session) {
 	p, has := w.root.view.State().Planet, s.planet.Load()
-	if p == nil || has == 0 || has >= p.World.Timestamp || b.planets == 0 || s.worlds.since(w.now) < w.root.limits.PlanetInterval.Milliseconds() {
+	if p == nil || has == 0 || has >= p.World.Timestamp || s.worlds.since(w.now) < w.root.limits.PlanetInterval.Milliseconds() {
 		return
 	}
 	if w.isRoot(s.id) {
@@ -84,10 +84,12 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 		return // the member that serves the peer does the same
 	}
 	if s.request.Load() == 0 {
-		w.nudge(s, at, b, p)
+		w.nudge(s, at, p)
 		return
 	}
-	b.planets--
+	if !w.root.pacer.Take(pace.Planets, 1, w.now) {
+		return
+	}
 	s.worlds.set(w.now)
 	s.nudged.set(w.now)
 	w.inc(WorldsSent)
@@ -96,7 +98,7 @@ func (w *worker) updatePlanet(s *session, b *rttBook) {
 }
 
 // nudge makes a client send an ECHO to this member. A planet from after the last nudge does not wait: it may lead to a restored root.
-func (w *worker) nudge(s *session, at *path, b *rttBook, p *fsm.Planet) {
+func (w *worker) nudge(s *session, at *path, p *fsm.Planet) {
 	pause := int64(nudgeEvery)
 	if age := w.now - int64(p.World.Timestamp); age >= 0 && age < s.nudged.since(w.now) {
 		pause = w.root.limits.PlanetInterval.Milliseconds()
@@ -104,8 +106,8 @@ func (w *worker) nudge(s *session, at *path, b *rttBook, p *fsm.Planet) {
 	if s.nudged.since(w.now) < pause {
 		return
 	}
-	if where, ok := w.root.ownEndpoint(at, !at.addr.Addr().Is4() && !at.tcp); ok {
-		b.planets--
+	where, ok := w.root.ownEndpoint(at, !at.addr.Addr().Is4() && !at.tcp)
+	if ok && w.root.pacer.Take(pace.Planets, 1, w.now) {
 		s.nudged.set(w.now)
 		w.rendezvous(s, at, w.root.self.Address, where)
 	}

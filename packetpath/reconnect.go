@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -31,7 +32,6 @@ import (
 // validation, so a damaged file cannot take an address from its owner.
 const (
 	reconnectTick = 50 * time.Millisecond
-	reconnectRate = 5_000   // peers contacted per second; each needs a key agreement
 	reconnectFor  = 240_000 // ms after which all clients have sent something by themselves
 	attemptEvery  = 1_000   // ms between two HELLOs to a peer
 	maxAttempts   = 3       // HELLOs to one peer
@@ -95,7 +95,6 @@ type reconnector struct {
 	w        *worker
 	prepared *sessionTable
 	attempts []attempt // sorted by due
-	budget   float64   // peers that may be contacted now
 	known    []KnownPeer
 	answered int
 	before   []formerPeer // the next one is the last
@@ -151,8 +150,6 @@ func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, 
 
 // contact sends the HELLOs that are due, retries first.
 func (c *reconnector) contact() {
-	perTick := reconnectRate * reconnectTick.Seconds()
-	c.budget = min(c.budget+perTick, 2*perTick)
 	for len(c.attempts) > 0 && c.attempts[0].due <= c.w.now {
 		g := c.attempts[0]
 		c.attempts = c.attempts[1:]
@@ -165,7 +162,7 @@ func (c *reconnector) contact() {
 			c.prepared.remove(g.s)
 		}
 	}
-	for ; c.budget >= 1 && len(c.known) > 0; c.known = c.known[1:] {
+	for ; len(c.known) > 0 && c.hasBudget(); c.known = c.known[1:] {
 		p := &c.known[0]
 		var rec table.Record
 		if c.w.root.view.Peer(p.Identity.Address, &rec) && (rec.V4.IsValid() || rec.V6.IsValid()) {
@@ -179,7 +176,7 @@ func (c *reconnector) contact() {
 			c.send(attempt{s: s, keep: true})
 		}
 	}
-	for ; c.budget >= 1 && len(c.before) > 0; c.before = c.before[:len(c.before)-1] {
+	for ; len(c.before) > 0 && c.hasBudget(); c.before = c.before[:len(c.before)-1] {
 		var rec table.Record
 		state := c.w.root.view.State()
 		if !state.Peer(c.before[len(c.before)-1].address, &rec) || !servedBefore(state, &rec, c.w.root.member) {
@@ -193,6 +190,8 @@ func (c *reconnector) contact() {
 	}
 }
 
+func (c *reconnector) hasBudget() bool { return c.w.root.pacer.Allows(pace.Reconnect, c.w.now) }
+
 // prepare adds the prepared session of a peer. It returns nil if the peer has a session already, or no endpoint that this member can reach.
 func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *session {
 	r := c.w.root
@@ -200,6 +199,7 @@ func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *ses
 		return nil
 	}
 	s := &session{id: id}
+	s.marks.set(markLostPartners, true)
 	for _, to := range endpoints {
 		for port := range r.portsFor(to) {
 			s.add(origin{addr: to, port: port})
@@ -208,7 +208,7 @@ func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *ses
 	if len(s.paths) == 0 {
 		return nil
 	}
-	c.budget--
+	r.pacer.Spend(pace.Reconnect)
 	var err error
 	if s.key, err = r.self.Agree(&id.Key); err != nil || c.prepared.insert(s) != s {
 		return nil
@@ -265,7 +265,8 @@ func (w *worker) formerPeers(ctx context.Context) (all []formerPeer) {
 			}
 		})
 	}
-	since, n := recentlySeen(state.Seconds(), state.Settings.KeepAlive, reconnectRate*reconnectFor/1000, func(f func(uint32)) {
+	most := pace.Reconnect.Highest() * (reconnectFor / 1000)
+	since, n := recentlySeen(state.Seconds(), state.Settings.KeepAlive, most, func(f func(uint32)) {
 		each(func(p formerPeer) { f(p.seen) })
 	})
 	all = make([]formerPeer, 0, n)

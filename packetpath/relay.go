@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -271,8 +272,13 @@ type LinkSender interface {
 //	standby    peer 5 | family: you are the standby of my peer; the answer is ready if the NAT is not open
 //	follow     peer 5 | family: this member has this family of the peer; check whether the other one should follow
 //	main       peer 5 | endpoint where the member that sent the peer used to reach it | ms since its regular HELLO 4, from feature level 6 on
+//	standby ready, standby ended
+//	           peer 5 | family: this member reaches your peer as its standby, or no longer does; from feature level 7 on
+//	bundle     several of these messages, see package bundle; from feature level 7 on
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
+//	wanted     peer 5 | family: your peer has come here by itself; the answers are partners and direct
+//	direct     peer 5 | its endpoint before it came through the TCP relay of another root
 //	upstream   see [Upstream.FromMember]
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
@@ -298,18 +304,23 @@ const (
 	kindFollow     byte = 12
 	kindStandby    byte = 13
 
-	kindStandbyAgain byte = 14
-	kindPartners     byte = 15
-	kindUpstream     byte = 16
-	kindKnock        byte = 17
-	kindCheck        byte = 18
-	kindRetest       byte = 19
-	kindPredict      byte = 20
-	kindRootDoubted  byte = 21
-	kindRootReached  byte = 22
-	kindSigns        byte = 23
-	kindSignsReceipt byte = 24
-	kindSample       byte = 30
+	kindStandbyAgain   byte = 14
+	kindPartners       byte = 15
+	kindUpstream       byte = 16
+	kindKnock          byte = 17
+	kindCheck          byte = 18
+	kindRetest         byte = 19
+	kindPredict        byte = 20
+	kindRootDoubted    byte = 21
+	kindRootReached    byte = 22
+	kindSigns          byte = 23
+	kindSignsReceipt   byte = 24
+	kindStandbyReady   byte = 25
+	kindStandbyEnded   byte = 26
+	kindBundle         byte = 27
+	kindPartnersWanted byte = 28
+	kindDirectPath     byte = 29
+	kindSample         byte = 30
 )
 
 // Flags of kindIntroduce.
@@ -403,7 +414,16 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 
 // Message handles a message of another member. It drops an unknown or malformed one, which may come from a newer version.
 func (c *Receiver) Message(from uint16, kind byte, body []byte) {
-	w := c.w
+	if kind != kindBundle {
+		c.w.handleMessage(table.MemberID(from), kind, body)
+		return
+	}
+	for kind, body := range bundle.Messages(body) {
+		c.w.handleMessage(table.MemberID(from), kind, body)
+	}
+}
+
+func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 	w.inc(LinkMessages)
 	if w.root.fenced.Load() {
 		return
@@ -411,7 +431,6 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 	if kind >= kindClaim && kind < kindStandby && len(body) >= vl1.AddressLen {
 		w.revoke(vl1.AddressFrom(body)) // the peer may be on the way to another member
 	}
-	member := table.MemberID(from)
 	switch kind {
 	case kindIntroduce:
 		w.introducedByMember(member, body)
@@ -425,6 +444,8 @@ func (c *Receiver) Message(from uint16, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
+	case kindDirectPath:
+		w.directPathFromMember(body)
 	case kindSigns:
 		w.signsFromMember(member, body)
 	case kindSignsReceipt:
@@ -465,6 +486,13 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 		w.readyAtMember(from, f)
 	case kindStandby, kindStandbyAgain:
 		w.becomeStandby(from, f, kind == kindStandbyAgain)
+	case kindStandbyReady, kindStandbyEnded:
+		w.noteStandby(from, f.peer, kind == kindStandbyReady)
+	case kindPartnersWanted:
+		if s := w.root.sessions.get(f.peer); s != nil {
+			w.sendPartners(from, s)
+			w.sendDirectPath(from, s)
+		}
 	case kindKnock:
 		w.takeSign(reset.Sign{Device: f.peer, Reason: reset.PathBroken, IsIPv6: f.v6})
 	case kindCheck:

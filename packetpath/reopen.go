@@ -37,7 +37,7 @@ func (w *worker) reopenNAT(s *session) {
 func (w *worker) inviteWithoutPath(s *session) bool {
 	for _, v6 := range [2]bool{false, true} {
 		if w.attachedHere(s, v6) && w.invite(s.id.Address, &s.key, v6, 0) {
-			s.standby.Store(nil) // a standby would learn no path from the ECHO
+			w.endStandby(s) // a standby would learn no path from the ECHO
 			return true
 		}
 	}

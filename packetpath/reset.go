@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -16,8 +17,9 @@ import (
 // neither a client that has new sockets, nor the peer of one that roams. A reset is therefore several HELLOs in a row: the first ones report
 // other addresses, the last one the true one.
 const (
-	maxResets     = 16_384 // at a time; precautions get only half of them
-	resetsPerTick = 1_000  // 10,000 a second
+	// resetsAtOnce may run at any rate. At a high one, there may be those of resetsLastFor seconds. Precautions get only half of them.
+	resetsAtOnce  = 16_384
+	resetsLastFor = 3
 	// decisionsPerTick keeps a tick short, although a sweep may find millions of devices that need no reset.
 	decisionsPerTick = 20_000
 )
@@ -35,11 +37,12 @@ func (r *Root) reportSign(why reset.Reason, s *session, at *path) {
 
 // resetter takes signs from the queue, and sends their resets. The maintenance loop owns it.
 type resetter struct {
-	w                         *worker
-	checks                    *checks
-	attempts                  map[*session]*deviceReset
-	resetsLeft, decisionsLeft int // in this tick
-	sweep                     sweep
+	w             *worker
+	checks        *checks
+	attempts      map[*session]*deviceReset
+	mostAttempts  int
+	decisionsLeft int // in this tick
+	sweep         sweep
 }
 
 // deviceReset is the reset of a device, with its path.
@@ -51,7 +54,7 @@ type deviceReset struct {
 }
 
 func newResetter(w *worker, c *checks) *resetter {
-	return &resetter{w: w, checks: c, attempts: map[*session]*deviceReset{}, resetsLeft: resetsPerTick, decisionsLeft: decisionsPerTick}
+	return &resetter{w: w, checks: c, attempts: map[*session]*deviceReset{}, mostAttempts: resetsAtOnce, decisionsLeft: decisionsPerTick}
 }
 
 func (r *resetter) isIdle() bool {
@@ -61,7 +64,7 @@ func (r *resetter) isIdle() bool {
 
 // tick goes on with the resets that are running, and begins new ones.
 func (r *resetter) tick() {
-	r.resetsLeft, r.decisionsLeft = resetsPerTick, decisionsPerTick
+	r.mostAttempts, r.decisionsLeft = max(resetsAtOnce, resetsLastFor*r.w.root.pacer.Rate(pace.Resets)), decisionsPerTick
 	for s, a := range r.attempts {
 		r.advance(a)
 		if a.IsOver(r.w.now) {
@@ -75,7 +78,7 @@ func (r *resetter) tick() {
 
 // drain decides about the signs in the queue, as far as there is room. The rest waits for the next tick.
 func (r *resetter) drain() {
-	for r.hasBudget() && len(r.attempts) < maxResets {
+	for r.w.root.resets.Len() > 0 && len(r.attempts) < r.mostAttempts && r.hasBudget() {
 		least := reset.DirectPath
 		if r.hasRoomForPrecautions() {
 			least = reset.Precaution
@@ -89,9 +92,11 @@ func (r *resetter) drain() {
 	}
 }
 
-func (r *resetter) hasBudget() bool { return r.resetsLeft > 0 && r.decisionsLeft > 0 }
+func (r *resetter) hasBudget() bool {
+	return r.decisionsLeft > 0 && r.w.root.pacer.Allows(pace.Resets, r.w.now)
+}
 
-func (r *resetter) hasRoomForPrecautions() bool { return len(r.attempts) < maxResets/2 }
+func (r *resetter) hasRoomForPrecautions() bool { return len(r.attempts) < r.mostAttempts/2 }
 
 func (r *resetter) decide(why reset.Reason, s *session, at *path) {
 	w, families := r.w, reset.Both
@@ -177,7 +182,7 @@ func (r *resetter) begin(why reset.Reason, s *session, at *path, families reset.
 		a = &deviceReset{s: s}
 		r.attempts[s] = a
 	}
-	r.resetsLeft--
+	w.root.pacer.Spend(pace.Resets)
 	rule := why.Rule()
 	if rule.Limit != reset.NoLimit {
 		a.Postpone(why, families)
@@ -308,11 +313,24 @@ func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
 		r.sendHellos(s, at, a.Families())
 	case reset.GiveUp:
 		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason()})
-		at.missed.Store(max(at.missed.Load(), doubtAfter))
-		r.abortStalled(at)
-		r.passToOtherFamily(a)
+		r.giveUp(a, at)
 	case reset.Finish: // the last HELLOs were a second ago, so all clients answer an ECHO again
 		w.allowIntroductions(s)
+	}
+}
+
+// giveUp treats a path on which a device has not answered as broken. No check of that path follows, so its partners are told here.
+func (r *resetter) giveUp(a *deviceReset, at *path) {
+	w := r.w
+	if w.isBehind() {
+		return
+	}
+	isNews := !at.unanswered() && a.offered == nil && !at.tcp
+	at.missed.Store(max(at.missed.Load(), doubtAfter))
+	r.abortStalled(at)
+	r.passToOtherFamily(a)
+	if isNews && a.Reason() == reset.OtherRootAsked { // two roots miss it, so the cause is not at this member
+		w.reportToPartners(reset.PeerSilent, a.s)
 	}
 }
 

@@ -177,7 +177,7 @@ func (w *worker) roamRound(b *roamBook, r *roam) (over bool) {
 		w.inc(Roams)
 		w.root.reportSign(reset.Roamed, s, at)
 		b.resets.drain() // before the introductions, or it would suspend the new direct paths
-		w.root.reportToUsers(s, w.now)
+		w.root.reportToUsers(s, true, w.now)
 		s.partnersOrNew().roamed(w.now)
 	}
 	since := round - r.announcedIn

@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -114,6 +115,9 @@ type Root struct {
 	signsOut *reset.Outbox             // the same, on their way to other members
 	hubs     hubs
 	history  reset.History
+
+	pacer       pace.Pacer
+	standbyLack atomic.Pointer[standbyLack] // nil: none
 
 	start     <-chan struct{}                 // see [Options.Start]
 	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over

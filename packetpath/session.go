@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"iter"
+	"math"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -99,6 +100,7 @@ type session struct {
 	introductions Bucket                    // introductions because of packets of this peer
 	awaited       [2]atomic.Int64           // ms, by family: until then this member takes the peer if it proves that it receives
 	told          atomic.Uint32             // low bits of the ms of the last credentials of the root, see Root.GotCredentials
+	readyStandby  atomic.Uint32             // the member that has confirmed that it is its standby, see incarnationID; 0: none
 	spoke         atomic.Int64              // ms, of the last event that started the polling
 	leaving       [2]leaving                // by family
 	standby       atomic.Pointer[standby]   // nil: this member is not the standby of the peer
@@ -124,18 +126,19 @@ type marks struct{ bits atomic.Uint32 }
 type mark uint32
 
 const (
-	markAssumed    mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	markHurried                     // its NAT had closed between two keep-alives, when it was last invited
-	markSlowed                      // it was told a long round trip, while this member was withdrawn
-	markCorrected                   // it has been told the true one since
-	markWatched                     // a check waits for its next keepalive
-	markMeasured4                   // the handoff manager is measuring it in IPv4
-	markMeasured6                   // the same in IPv6
-	markProbed                      // this member probes it for another one
-	markUnrecorded                  // the log did not have it at the last check
-	markSentTwice                   // the redirect of its last handoff was repeated
-	markWaits                       // the handoff manager polls it
-	markIsProbe                     // it is not a client: see probeProtocol
+	markAssumed      mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
+	markHurried                       // its NAT had closed between two keep-alives, when it was last invited
+	markSlowed                        // it was told a long round trip, while this member was withdrawn
+	markCorrected                     // it has been told the true one since
+	markWatched                       // a check waits for its next keepalive
+	markMeasured4                     // the handoff manager is measuring it in IPv4
+	markMeasured6                     // the same in IPv6
+	markProbed                        // this member probes it for another one
+	markUnrecorded                    // the log did not have it at the last check
+	markSentTwice                     // the redirect of its last handoff was repeated
+	markWaits                         // the handoff manager polls it
+	markIsProbe                       // it is not a client: see probeProtocol
+	markLostPartners                  // it may have partners that were known only to a process that has ended
 )
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
@@ -451,6 +454,10 @@ type sessionTable struct {
 	shards [sessionShards]sessionShard
 	count  atomic.Int64
 	max    int64
+
+	// forOthers is about how many sessions exist only because of other members. They have a limit of their own, of the same size. So
+	// neither do they keep a device out, nor do the devices of a member that is nearly full keep it from being a standby.
+	forOthers atomic.Int64
 }
 
 type sessionShard struct {
@@ -519,7 +526,20 @@ func probe(slots []sessionSlot, h uint64, a vl1.Address) (sl *sessionSlot, found
 }
 
 // insert adds s, or returns the present session of the address. It returns nil if the table is full.
-func (t *sessionTable) insert(s *session) *session { return t.insertUpTo(s, t.max) }
+func (t *sessionTable) insert(s *session) *session { return t.insertUpTo(s, t.limit()) }
+
+func (t *sessionTable) limit() int64 { return t.max + min(t.max, t.forOthers.Load()) }
+
+func (t *sessionTable) hasRoomForOthers() bool { return t.forOthers.Load() < t.max }
+
+// insertForOther adds the session of a peer of another member, or returns the present session of the address.
+func (t *sessionTable) insertForOther(s *session) *session {
+	present := t.insertUpTo(s, math.MaxInt64)
+	if present == s {
+		t.forOthers.Add(1)
+	}
+	return present
+}
 
 // insertUpTo is insert with another limit.
 func (t *sessionTable) insertUpTo(s *session, limit int64) *session {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -13,21 +14,26 @@ import (
 // the redirect, too, but it may have failed at the same time.
 //
 //	member                      standby                    client
-//	  ├── standby ───────────────►│ every half minute
+//	  ├── standby ───────────────►│ every half minute, until it is ready
 //	  │◄────────────── probeReady ─┤ unless the NAT is open
 //	  ├── RENDEZVOUS: the root is at the standby ─────────►│
 //	  │                           │◄──────────────── ECHO ──┤ it opens the NAT
 //	  │                           ├── ECHO, hops 1 ────────►│ at once, and after each peers.keep_warm of silence
 //	  │                           │◄────────────────── OK ──┤
+//	  │◄──────────── standbyReady ─┤
+//
+// A standby goes on by itself for as long as the log makes it the successor of the client, and says when it ends. In case that message
+// is lost, the member asks again whenever it reports the client to the log, which it does about every ten minutes.
 //
 // As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
 // all the time.
 const (
-	standbyEvery     = 30_000  // ms between two messages to the standby of a peer
-	standbyFor       = 100_000 // ms after the last one until the standby forgets the peer
-	standbyPerTick   = 200     // messages per tick of the maintenance loop: 2000 a second
-	standbySessions  = 50      // percent of the sessions above which standbys get none; the rest is for peers that attach here
+	standbyEvery     = 30_000  // ms between two choices of the standby of a peer
+	standbyFor       = 100_000 // ms after a message until the standby checks that it is still the successor
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
+
+	// readyStandbyLevel is the first feature level whose standbys go on by themselves, and outlast an upgrade.
+	readyStandbyLevel = 7
 )
 
 // standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
@@ -50,7 +56,7 @@ func (w *worker) watchMembers(b *rttBook) {
 	state, hash := w.root.view.State(), uint64(0)
 	for i := range state.Members {
 		if m := &state.Members[i]; m.Status == fsm.StatusUp && !m.Draining() {
-			hash += mix(uint64(m.ID)<<16 | uint64(m.Epoch))
+			hash += mix(uint64(incarnationID(state, m.ID)))
 		}
 	}
 	if hash != b.membersHash {
@@ -58,11 +64,44 @@ func (w *worker) watchMembers(b *rttBook) {
 	}
 }
 
-// askStandby notifies the standby of a peer now and then, and after a change of the members.
+// incarnationID names the present epoch of a member. It returns 0 for an unknown member.
+func incarnationID(state *fsm.State, id table.MemberID) uint32 {
+	if m, ok := state.Member(id); ok {
+		return uint32(id)<<16 | uint32(m.Epoch)
+	}
+	return 0
+}
+
+// askStandby chooses the standby of a peer now and then, and after a change of the members. It notifies one that is not ready.
 func (w *worker) askStandby(s *session, b *rttBook) {
-	due := s.stood.since(w.now) >= min(standbyEvery, w.now-b.membersChangedMs)
-	if due && b.standbys > 0 && w.notifyStandby(s, s.route(w.now), kindStandby) {
-		b.standbys--
+	at, ready, pacer := s.route(w.now), s.readyStandby.Load(), &w.root.pacer
+	isDue := w.link != nil && at != nil && s.stood.since(w.now) >= min(standbyEvery, w.now-b.membersChangedMs)
+	if !isDue || (ready == 0 && !pacer.Allows(pace.Standbys, w.now)) {
+		return
+	}
+	to := w.chooseStandby(s, at)
+	if to != 0 && ready == incarnationID(w.root.view.State(), to) {
+		return
+	}
+	s.readyStandby.Store(0)
+	switch {
+	case to == 0: // it needs none
+	case pacer.Take(pace.Standbys, 1, w.now):
+		w.sendToStandby(to, s, at, kindStandby)
+	default:
+		s.stood.set(0)
+	}
+}
+
+// noteStandby handles the message of a member that is ready as the standby of a peer, or no longer is.
+func (w *worker) noteStandby(from table.MemberID, peer vl1.Address, isReady bool) {
+	s, id := w.root.sessions.get(peer), incarnationID(w.root.view.State(), from)
+	switch {
+	case s == nil: // it has ended meanwhile
+	case isReady:
+		s.readyStandby.Store(id)
+	default:
+		s.readyStandby.CompareAndSwap(id, 0)
 	}
 }
 
@@ -71,18 +110,20 @@ func (s *session) askStandbySoon(now int64) {
 	s.stood.set(min(s.stood.ms(), now+newsInLog-standbyEvery))
 }
 
-// notifyStandby sends a message to the standby of a peer, and reports whether the peer has one. at may be nil.
-func (w *worker) notifyStandby(s *session, at *path, kind byte) bool {
-	to := w.chooseStandby(s, at)
-	if to == 0 {
-		return false
+// notifyStandby sends a message to the standby of a peer, if it has one. at may be nil.
+func (w *worker) notifyStandby(s *session, at *path, kind byte) {
+	if to := w.chooseStandby(s, at); to != 0 {
+		w.sendToStandby(to, s, at, kind)
 	}
-	w.notifyAbout(to, kind, s.familyOf(at))
-	w.sendPartners(to, s)
-	return true
 }
 
-// chooseStandby returns the standby of a peer, or 0, and notes that it is about to get a message. at may be nil.
+func (w *worker) sendToStandby(to table.MemberID, s *session, at *path, kind byte) {
+	s.readyStandby.Store(0)
+	w.notifyAbout(to, kind, s.familyOf(at))
+	w.sendPartners(to, s)
+}
+
+// chooseStandby returns the standby of a peer, or 0, and notes the time of this choice. at may be nil.
 func (w *worker) chooseStandby(s *session, at *path) table.MemberID {
 	r := w.root
 	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp {
@@ -113,7 +154,7 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 	if r.keepWarm == 0 {
 		return
 	}
-	s, _ := w.sessionForMember(f.peer, standbySessions)
+	s, _ := w.sessionForMember(f.peer)
 	if s == nil {
 		return
 	}
@@ -129,10 +170,43 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 		s.forget(f.v6) // nothing keeps the paths of an earlier visit open
 		w.revoke(f.peer)
 	}
-	if (roamed || !sb.reachesPeer()) && s.freshest(f.v6, w.now) == nil { // the answer to its ECHO would make it come back
+	switch {
+	case !roamed && sb.reachesPeer():
+		w.tellMember(s, sb.at.Load(), kindStandbyReady)
+	case s.freshest(f.v6, w.now) == nil: // the answer to its ECHO would make it come back
 		sb.asked.Store(w.now)
 		w.notifyAbout(from, kindProbeReady, f)
 	}
+}
+
+// tellMember sends the member of a peer a message about the path that its standby has. at may be nil.
+func (w *worker) tellMember(s *session, at *path, kind byte) {
+	if at == nil || w.root.view.State().Feature() < readyStandbyLevel {
+		return
+	}
+	f := s.familyOf(at)
+	if member := w.memberOf(f.peer, f.v6); member != 0 && member != w.root.member {
+		w.notifyAbout(member, kind, f)
+	}
+}
+
+// endStandby ends this member's part as the standby of a peer, if it has one.
+func (w *worker) endStandby(s *session) {
+	if sb := s.standby.Swap(nil); sb != nil {
+		w.tellMember(s, sb.at.Load(), kindStandbyEnded)
+	}
+}
+
+// isSuccessor reports whether this member would take a peer of another one that it reaches as a standby. at may be nil.
+func (w *worker) isSuccessor(s *session, at *path) bool {
+	var rec table.Record
+	r, state := w.root, w.root.view.State()
+	if at == nil || state.Feature() < readyStandbyLevel || state.Settings.RescueRate == 0 || !state.PeerKeyless(s.id.Address, &rec) {
+		return false
+	}
+	v6 := !at.addr.Addr().Is4()
+	member, ok := state.Attached(&rec, v6)
+	return ok && r.successorFor(state, &rec, !v6, v6, member) == r.member
 }
 
 // uses reports whether a peer has sent something on a path of this family recently.
@@ -171,11 +245,12 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 		if !at.confirmed.Swap(true) {
 			sb.at.Store(at)
 			sb.challenged.CompareAndSwap(at, nil)
+			w.tellMember(s, at, kindStandbyReady)
 		}
 	case vl1.VerbPushDirectPaths: // clients send their addresses with other answers now and then
 		return same
 	default:
-		s.standby.Store(nil)
+		w.endStandby(s)
 		return false
 	}
 	s.heard.Store(w.now)
@@ -218,11 +293,17 @@ func (w *worker) keepStandbyOpen(s *session) {
 	if sb == nil {
 		return
 	}
-	if w.now > sb.until.Load() {
-		s.standby.Store(nil)
-		return
-	}
 	at := sb.at.Load()
+	if w.now > sb.until.Load() {
+		if !w.isSuccessor(s, at) {
+			w.endStandby(s)
+			return
+		}
+		sb.until.Store(w.now + standbyFor)
+	}
+	if at != nil {
+		w.excuseMissedEcho(at)
+	}
 	isOnline := w.now-s.heard.Load() <= reopenFor
 	switch {
 	case at == nil:
@@ -232,6 +313,7 @@ func (w *worker) keepStandbyOpen(s *session) {
 	case s.away(at.addr.Addr(), w.now):
 	case at.missed.Load() >= standbyMaxMissed:
 		sb.at.Store(nil)
+		w.tellMember(s, at, kindStandbyEnded)
 		s.noteInvited(w.now)
 		if isOnline {
 			w.askToOpen(s, sb)

@@ -37,7 +37,7 @@ func (r *resetter) advanceSweep() {
 			w.inc(Sweeps)
 		}
 	}
-	for sw.isRunning() && r.hasBudget() && r.hasRoomForPrecautions() {
+	for sw.isRunning() && r.hasRoomForPrecautions() && r.hasBudget() {
 		sw.shardsLeft--
 		w.root.sessions.each(sw.shardsLeft, func(s *session) { w.root.reportSign(sw.reason, s, nil) })
 		r.drain()

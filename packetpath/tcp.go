@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -89,6 +90,32 @@ func (w *worker) noteRelayOfOtherRoot(s *session, at, before *path) {
 	}
 }
 
+// sendDirectPath passes that path on to a member to which the client has gone.
+func (w *worker) sendDirectPath(to table.MemberID, s *session) {
+	p := s.partners.Load()
+	if p == nil {
+		return
+	}
+	if direct := p.beforeRelay.Load(); direct != nil {
+		w.notify(to, kindDirectPath, vl1.AppendEndpoint(s.id.Address.Append(w.longMessage[:0]), direct.addr))
+	}
+}
+
+// directPathFromMember handles that message. Most NATs show the same endpoint to all members.
+func (w *worker) directPathFromMember(b []byte) {
+	if len(b) < vl1.AddressLen {
+		return
+	}
+	s := w.root.sessions.get(vl1.AddressFrom(b))
+	endpoint, _, err := vl1.DecodeEndpoint(b[vl1.AddressLen:])
+	if s == nil || err != nil {
+		return
+	}
+	if port, ok := w.root.portFor(endpoint); ok {
+		s.partnersOrNew().beforeRelay.CompareAndSwap(nil, &path{origin: origin{addr: endpoint, port: port}})
+	}
+}
+
 // askPastRelay sends a request to the former direct path of a client that no longer answers through the relay of another root. Its UDP
 // may work again. The client keeps that path open, because it sends each packet over UDP, too. But it does not notice that before it
 // receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
@@ -103,8 +130,8 @@ func (w *worker) askPastRelay(s *session, silent *path) {
 	}
 }
 
-// keepsForRelay reports whether a client must stay at this member while it comes through the relay of another root. No other member knows
-// its direct path, so none could reach it if that root failed after UDP has come back.
+// keepsForRelay reports whether a client must stay at this member while it comes through the relay of another root. Its NAT may admit no
+// other member on its direct path, so none could reach it if that root failed after UDP has come back.
 func (w *worker) keepsForRelay(s *session, v6 bool) bool {
 	p, at := s.partners.Load(), s.family(v6).Load()
 	return p != nil && p.beforeRelay.Load() != nil && at != nil && w.isAtOtherRoot(at)

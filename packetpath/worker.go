@@ -37,8 +37,9 @@ type worker struct {
 	arena []byte // packets built since the last flush
 	used  int
 
-	plain        []byte               // a decompressed payload
-	message      [nat.MessageLen]byte // about a peer, to another member
+	plain        []byte                                   // a decompressed payload
+	message      [nat.MessageLen]byte                     // about a peer, to another member
+	longMessage  [(2 + maxPartners) * vl1.AddressLen]byte // the same, up to a list of partners
 	random       *mathrand.ChaCha8
 	link         LinkSender // nil: the root has no other members
 	observations []fsm.Observation
@@ -98,7 +99,7 @@ func (r *Root) newWorker(group int) *worker {
 		w.out = append(w.out, outbox{sender: r.tcp.NewSender(outboxSize), batch: make([]udp.Message, outboxSize)})
 	}
 	if r.link != nil {
-		w.link = r.link()
+		w.link = &bundlingSender{LinkSender: r.link(), view: r.view}
 	}
 	r.counting.Lock()
 	defer r.counting.Unlock()

@@ -149,6 +149,9 @@ func (c *endpointChecker) check(ctx context.Context) {
 	if ctx.Err() != nil || c.cluster.Fenced() || c.cluster.Epoch() != epoch {
 		return // this member may have been silent on purpose
 	}
+	if c.root.IsBehind() {
+		return // it may have lost the probes and the answers by itself
+	}
 	silent := map[netip.AddrPort][]vl1.Address{}
 	noneIsOpen := !anyEndpointOpen(c.cluster.View().State())
 	for i, endpoint := range c.endpoints {

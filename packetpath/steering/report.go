@@ -16,7 +16,7 @@ import (
 const (
 	handoffDelay    = 20 * time.Millisecond // how long the first step of an entry waits for more steps
 	handoffsFlying  = 4                     // entries in flight
-	handoffsWaiting = 10_000                // steps
+	handoffsWaiting = 100_000               // steps
 	// reportTimeout is how long an entry may take. After that, the packet path has dropped the intent, and offers its round trips again.
 	reportTimeout = 5 * time.Second
 )
@@ -69,8 +69,7 @@ func (r *Reporter) take() (all []fsm.Handoff) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := min(len(r.waiting), fsm.MaxChanges)
-	all = append(all, r.waiting[:n]...)
-	r.waiting = append(r.waiting[:0], r.waiting[n:]...)
+	all, r.waiting = r.waiting[:n:n], r.waiting[n:]
 	return all
 }
 

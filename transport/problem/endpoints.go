@@ -43,6 +43,16 @@ var (
 		Page: "steering.md#when-one-path-breaks", Local: true,
 		PartOf: []*Kind{NoLeader},
 	})
+	MemberOverloaded = declare(Kind{
+		Code: "member-overloaded", Severity: Warning, Title: "This member cannot keep up with its packets",
+		Fix:  "Give it more CPU time, or add a member.",
+		Page: "scaling.md#when-a-member-is-overloaded", Local: true, WithoutState: true,
+	})
+	StandbysMissing = declare(Kind{
+		Code: "standbys-missing", Severity: Warning, Title: "Many devices would fail over slowly",
+		Fix:  "Raise peers.max_sessions at the other members, check that devices reach them, or add a second cluster.",
+		Page: "scaling.md#several-servers", Local: true,
+	})
 	DeviceTableFull = declare(Kind{
 		Code: "device-table-full", Severity: Warning, Title: "The table of devices is nearly full",
 		Fix:  "Close the root to strangers with rootctl access set networks, add memory, or raise max_peers.",

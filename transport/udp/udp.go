@@ -109,6 +109,7 @@ type Options struct {
 // Stats holds the counters of one socket since it was opened, and the sizes of its kernel buffers.
 type Stats struct {
 	RecvBuffer, SendBuffer int    // bytes granted; Linux doubles the requested size for its own data
+	Waiting                int    // bytes of the receive buffer that are in use now; Linux only
 	Overflowed             uint64 // datagrams dropped because the receive buffer was full
 	Truncated              uint64 // datagrams larger than the buffer they were read into
 	RecvErrors             uint64 // errors on receipt that concern one datagram, such as ICMP messages

@@ -214,9 +214,9 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) Stats() Stats {
-	c.countOverflow()
+	waiting := c.countOverflow()
 	return Stats{
-		RecvBuffer: c.recvBuffer, SendBuffer: c.sendBuffer,
+		RecvBuffer: c.recvBuffer, SendBuffer: c.sendBuffer, Waiting: waiting,
 		Overflowed: c.overflowed.Load(), Truncated: c.truncated.Load(), RecvErrors: c.recvErrors.Load(),
 		Rejected: c.rejected.Load(), SendFull: c.sendFull.Load(),
 		Segmented: c.segmented.Load(), Coalesced: c.coalesced.Load(), Cut: c.cut.Load(), BatchWaits: c.batchWaits.Load(),
@@ -224,18 +224,21 @@ func (c *conn) Stats() Stats {
 	}
 }
 
-// countOverflow reads how many datagrams the kernel has dropped at this socket. After Close the last value stays.
-func (c *conn) countOverflow() {
+// countOverflow reads how many datagrams the kernel has dropped at this socket. After Close the last value stays. It returns the bytes
+// in the receive buffer.
+func (c *conn) countOverflow() (waiting int) {
 	_ = c.raw.Control(func(fd uintptr) {
-		const drops = 8 // SK_MEMINFO_DROPS: index in the array
+		const received, drops = 0, 8 // SK_MEMINFO_RMEM_ALLOC and SK_MEMINFO_DROPS: indexes in the array
 		var info [drops + 1]uint32
 		size := uint32(unsafe.Sizeof(info))
 		_, _, errno := unix.Syscall6(unix.SYS_GETSOCKOPT, fd, unix.SOL_SOCKET, unix.SO_MEMINFO,
 			uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
 		if errno == 0 && size == uint32(unsafe.Sizeof(info)) {
 			c.overflowed.Store(uint64(info[drops]))
+			waiting = int(info[received])
 		}
 	})
+	return waiting
 }
 
 // fatal reports whether an error concerns the socket, not a single datagram.

@@ -12,7 +12,10 @@ import (
 
 // MaxSessions returns peers.max_sessions, or its default for some bytes of memory.
 func (c *Config) MaxSessions(memory uint64) int {
-	return cmp.Or(c.Peers.MaxSessions, shareOf(memory, 8<<10, packetpath.DefaultLimits().MaxSessions))
+	if memory == 0 {
+		return cmp.Or(c.Peers.MaxSessions, packetpath.DefaultLimits().MaxSessions)
+	}
+	return cmp.Or(c.Peers.MaxSessions, shareOf(memory, 8<<10, math.MaxInt32))
 }
 
 // maxSubscriptions returns how many multicast subscriptions strangers can make a member keep. A device has five, so on a large

@@ -417,7 +417,8 @@ func newMemberDrain(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drain MEMBER",
 		Short: "Move all devices of a member to other members",
-		Long: "drain moves each device to the member that is best for it, at the rate of the setting steering_moves_per_second, and sends no new devices here. " +
+		Long: "drain moves each device to the member that is best for it, as fast as the cluster can, or at the rate of the setting " +
+			"steering_moves_per_second if that is set, and sends no new devices here. " +
 			"It waits until all active devices have moved. Devices that are offline move when they come back. " +
 			"The member stays drained, also after a restart, until rootctl member undrain. " +
 			"drain is refused during an upgrade, and while no other root of the planet could serve the devices; --allow-outage overrides the latter.\n\n" +

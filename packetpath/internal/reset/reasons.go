@@ -123,7 +123,7 @@ type Rule struct {
 var rules = [reasonCount]Rule{
 	MemberLost: {
 		Name: "member_lost", Sign: "no member hears the device's member",
-		Actor: ItsSuccessor, Method: Offer,
+		Actor: ItsSuccessor, Method: Offer, NeedsKeepalive: true,
 	},
 	Failover: {
 		Name: "failover", Sign: "the device's member is down, and no redirect has moved the device",

@@ -180,7 +180,9 @@ func (c *memConn) Stats() udp.Stats {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
 	c.admit(time.Now())
-	return c.stats
+	stats := c.stats
+	stats.Waiting = len(c.queue) * stats.RecvBuffer / c.limit
+	return stats
 }
 
 func (c *memConn) Close() error {

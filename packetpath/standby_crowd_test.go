@@ -1,0 +1,164 @@
+package packetpath_test
+
+import (
+	"bytes"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// withStandbys runs f with two members of the present feature level, which have no other root.
+func withStandbys(t *testing.T, sessions int, f func(*lab)) {
+	t.Helper()
+	options := func(o *packetpath.Options) { o.KeepWarm, o.Limits.MaxSessions = 25*time.Second, sessions }
+	inCluster(t, 2, options, func(l *lab) {
+		l.rescue(nil)
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "7"})
+		f(l)
+	})
+}
+
+// liveTogether lets clients handle packets and send keepalives for a while.
+func liveTogether(d time.Duration, clients ...*probedClient) {
+	var living sync.WaitGroup
+	for _, c := range clients {
+		living.Go(func() { c.liveWithPulse(d) })
+	}
+	living.Wait()
+}
+
+// failsOver reports whether a client of the first member gets a redirect when that member dies.
+func (c *probedClient) failsOver() bool {
+	c.nodes[0].Stop()
+	c.lose(1)
+	c.live(time.Second)
+	return len(c.redirects) > 0
+}
+
+func (n *node) messagesFromMembers() uint64 { return n.Root.Stats().Counters[packetpath.LinkMessages] }
+
+func TestAStandbyNeedsNoReminder(t *testing.T) {
+	withStandbys(t, 100, func(l *lab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.behindNAT(c.addr)
+		c.liveWithPulse(time.Minute)
+		before := l.nodes[0].messagesFromMembers() + l.nodes[1].messagesFromMembers()
+		c.liveWithPulse(8 * time.Minute)
+		if n := l.nodes[0].messagesFromMembers() + l.nodes[1].messagesFromMembers() - before; n > 0 {
+			t.Errorf("%d messages between the members", n)
+		}
+		if !c.failsOver() {
+			t.Error("no redirect")
+		}
+	})
+}
+
+func TestAStandbyIsAskedAgain(t *testing.T) {
+	tests := map[string]func(*lab, *probedClient){
+		"after its restart": func(l *lab, _ *probedClient) {
+			l.nodes[1].Stop()
+			l.nodes[1].Announce()
+			l.nodes[1].Start(func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, nil)
+			l.rescueAt(l.nodes[1], nil)
+		},
+		"after the client has slept": func(*lab, *probedClient) { time.Sleep(4 * time.Minute) },
+	}
+	for name, lose := range tests {
+		t.Run(name, func(t *testing.T) {
+			withStandbys(t, 100, func(l *lab) {
+				c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+				l.behindNAT(c.addr)
+				c.liveWithPulse(time.Minute)
+				lose(l, c)
+				c.liveWithPulse(2 * time.Minute)
+				if !c.failsOver() {
+					t.Error("no redirect")
+				}
+			})
+		})
+	}
+}
+
+func TestAStandbyOutlastsAnUpgrade(t *testing.T) {
+	withStandbys(t, 100, func(l *lab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.behindNAT(c.addr)
+		c.liveWithPulse(time.Minute)
+		var export bytes.Buffer
+		standby, start := l.nodes[1], make(chan struct{})
+		if err := standby.Root.Export(&export); err != nil {
+			t.Fatal(err)
+		}
+		standby.Stop()
+		standby.Start(func(o *packetpath.Options) { o.KeepWarm, o.Start = 25*time.Second, start }, nil)
+		peers, err := standby.Root.Import(&export)
+		close(start)
+		if err != nil || len(peers) > 0 {
+			t.Fatalf("the standby has inherited the devices %v: %v", peers, err)
+		}
+		l.rescueAt(standby, nil)
+		c.near = standby.V4
+		c.liveWithPulse(3 * time.Minute)
+		if c.rendezvous != 1 || c.direct != 0 {
+			t.Errorf("the client was sent to its standby %d times, and has got %d direct packets from there", c.rendezvous, c.direct)
+		}
+		if !c.failsOver() {
+			t.Error("no redirect")
+		}
+	})
+}
+
+func TestAFullMemberIsAStandbyAndStaysOpen(t *testing.T) {
+	withStandbys(t, 2, func(l *lab) {
+		own := started(l.clientAt(1, 1, "192.0.2.1:40000"))
+		c, second := started(l.clientAt(0, 2, "192.0.2.7:40000")), started(l.clientAt(0, 3, "192.0.2.8:40000"))
+		l.behindNAT(c.addr)
+		liveTogether(time.Minute, own, c, second)
+		late := started(l.clientAt(1, 4, "192.0.2.2:40000"))
+		liveTogether(time.Minute, own, c, second, late)
+		if n := l.nodes[1].Root.Stats().Sessions; n != 4 {
+			t.Errorf("%d sessions, want two of its own devices and two as a standby", n)
+		}
+		if !c.failsOver() {
+			t.Error("no redirect")
+		}
+	})
+}
+
+func TestLackOfStandbysIsReported(t *testing.T) {
+	const devices = 60
+	for _, isCutOff := range []bool{false, true} {
+		withStandbys(t, 100, func(l *lab) {
+			l.nodes[1].CutOff.Store(isCutOff)
+			var crowd []*probedClient
+			for i := range devices {
+				c := l.syntheticClient(i, fmt.Sprintf("192.0.2.%d:40000", 1+i))
+				c.hello(nil)
+				crowd = append(crowd, &probedClient{client: c})
+			}
+			liveTogether(time.Minute, crowd...)
+			if slow, _ := l.root.SlowToFailOver(); slow != 0 {
+				t.Errorf("%d devices are reported in the first minute", slow)
+			}
+			liveTogether(2*time.Minute, crowd...)
+			if slow, all := l.root.SlowToFailOver(); (slow == devices && all == devices) != isCutOff || (slow == 0) == isCutOff {
+				t.Errorf("the other member is cut off: %v; %d of %d devices would fail over slowly", isCutOff, slow, all)
+			}
+		})
+	}
+}
+
+// syntheticClient returns a client of the first member whose address does not follow from its key. The log knows it, so that nobody checks.
+func (l *lab) syntheticClient(n int, at string) *client {
+	c := l.client(1, at)
+	id := *c.ID
+	id.Address = vl1.Address(0x10_0000_0000 + uint64(n))
+	c.ID = &id
+	l.know(id.Identity)
+	return c
+}
