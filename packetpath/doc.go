@@ -27,6 +27,8 @@
 //	requests.go   asks for the test of a path               surroundings.go  which members and roots are heard
 //	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
 //	budget.go     limits addresses that have not answered   otherroots_verdict.go, otherroots_witnesses.go  judge the other roots
+//	load.go       how this member keeps up                  census.go     counts sessions, and the lack of standbys
+//	bundles.go    packs messages for other members          handoff_manager.go, handoff_steps.go  carry out handoffs
 //	latency.go    claims and corrects long round trips      sweep.go      resets all clients of this member
 //	restart.go    notices that a client has restarted       hubs.go       resets all users of a gateway or server
 //	failover_share.go, failover_redirect.go, failover_pin.go  the three steps of a failover

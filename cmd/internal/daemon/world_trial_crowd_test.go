@@ -118,17 +118,25 @@ func (tr *trial) startCrowd() {
 // A device is served if its path to the root that it relays through leads to a working member, which it has heard lately. One in a
 // network also needs a configuration.
 func (tr *trial) census() (out int) {
+	const mostNamed = 20
 	c, working := tr.crowd, tr.workingSince()
+	var named []string // the last few are those whose story is needed
 	for i, h := range c.homes {
 		h.Inspect(func(device *client.Client, now int64) {
 			at, heard := device.Route(device.Upstream(now), now)
 			since, works := working(at)
 			if !works || heard < max(since, now-heardWithin.Milliseconds()) || (i < c.inNetworks && !device.IsConfigured()) {
 				out++
+				if out <= mostNamed {
+					named = append(named, fmt.Sprint("crowd", i+1))
+				}
 			}
 		})
 	}
 	if text := c.outage.note(out); text != "" {
+		if out > 0 && out <= mostNamed {
+			text += ": " + strings.Join(named, ", ")
+		}
 		tr.printf("crowd: %s;%s", text, tr.loads())
 	}
 	return out

@@ -104,13 +104,19 @@ func (tr *trial) addHome(name string, at site, o homes.HomeOptions) *homes.Home 
 		tr.fleet.Fatal(err)
 	}
 	o.Client.Family, o.Client.Planet, o.Client.Jitter = family, tr.fleet.planet, trialJitter
-	if wanted := tr.scenario.Device; wanted != "" && (wanted == name || wanted == o.Client.Identity.Address.String()) {
+	wanted := tr.scenario.Device
+	isTold := wanted != "" && (wanted == name || wanted == o.Client.Identity.Address.String())
+	if isTold {
 		tr.story = tr.tellStory(&o)
 	}
 	tr.Lock()
 	tr.sites = append(tr.sites, at)
 	tr.Unlock()
-	return tr.fleet.homes.Add(o)
+	home := tr.fleet.homes.Add(o)
+	if isTold {
+		tr.story.home = home
+	}
+	return home
 }
 
 func (tr *trial) addNodes() {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,8 @@ import (
 type story struct {
 	tr     *trial
 	device vl1.Address
+	home   *homes.Home
+	paths  string      // of the device to its roots, as last printed
 	views  []string    // of each server, as last printed
 	frames []frameFlow // guarded by the lock of the homes
 }
@@ -145,6 +148,31 @@ func (s *story) observe() {
 			s.tr.printf("  %s %s", server.Name, view)
 		}
 	}
+	if paths := s.pathsToRoots(); paths != s.paths {
+		s.paths = paths
+		s.tr.printf("  has the paths%s", paths)
+	}
+}
+
+// pathsToRoots describes the paths among which the device chooses.
+func (s *story) pathsToRoots() string {
+	if s.home == nil {
+		return ""
+	}
+	var all []client.PathInfo
+	s.home.Inspect(func(device *client.Client, now int64) {
+		if device != nil {
+			all = slices.Concat(device.Paths(s.tr.fleet.root().Address, now), device.Paths(s.tr.fleet.bob.root().Address, now))
+		}
+	})
+	var text strings.Builder
+	for _, p := range all {
+		fmt.Fprintf(&text, "; %s from socket %d, priority %d, %d ms", s.endpointName(p.Endpoint), p.Socket, p.Priority, p.Latency)
+		if p.Chosen {
+			text.WriteString(", chosen")
+		}
+	}
+	return strings.TrimPrefix(text.String(), ";")
 }
 
 // viewOf returns where a member has the device: in its copy of the log, and in its session.
