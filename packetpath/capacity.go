@@ -54,7 +54,7 @@ func (w *worker) strangerToEvict() (victim *session) {
 	read, found := 0, 0
 	for s := range w.root.sessions.from(w.random.Uint64()) {
 		read++
-		if !state.IsOwn(s.id.Address) {
+		if !s.isForOther() && !state.IsOwn(s.id.Address) {
 			found++
 			if rank := w.evictionRank(s); victim == nil || rank < victimRank {
 				victim, victimRank = s, rank

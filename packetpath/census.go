@@ -12,12 +12,10 @@ type census struct {
 }
 
 func (c *census) count(s *session, now int64) {
-	switch {
-	case s.best.Load() == nil:
-		if s.standby.Load() != nil || s.marks.has(markProbed) {
-			c.forOthers++
-		}
-	case s.relaysHere(now) && !s.best.Load().tcp:
+	switch at := s.best.Load(); {
+	case s.isForOther():
+		c.forOthers++
+	case at != nil && !at.tcp && s.relaysHere(now):
 		c.relaying++
 		if s.readyStandby.Load() == 0 {
 			c.withoutStandby++

@@ -267,14 +267,16 @@ func failoverLimit(state *fsm.State) int {
 	return rateIfSet(state, "rescue_rate", state.Settings.RescueRate)
 }
 
-func (c *Failover) hasBudget() bool { return c.w.root.pacer.Allows(pace.Failover, c.w.now) }
+func (c *Failover) hasBudget() bool {
+	return c.w.root.TakesOver() && c.w.root.pacer.Allows(pace.Failover, c.w.now)
+}
 
 func (c *Failover) spend() { c.w.root.pacer.Spend(pace.Failover) }
 
 // mayRetry reports whether a peer may get a further push. One that has not followed the first is probably offline, so it waits for those
-// that have had none, unless it answers its standby.
+// that have had none, unless it answers its standby, or could not follow before it had the new planet.
 func (c *Failover) mayRetry(o *strandedPeer) bool {
-	isItsTurn := len(c.waiting) == 0 || c.w.root.standbyPath(o.peer) != nil
+	isItsTurn := len(c.waiting) == 0 || o.blind || c.w.root.standbyPath(o.peer) != nil
 	return isItsTurn && c.w.now-o.last >= callAgain && c.hasBudget()
 }
 
@@ -293,7 +295,7 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 		c.wait(o, try)
 	case settled:
 		c.found(&o, at)
-	case c.w.now-o.since >= failoverGiveUp:
+	case c.w.now-o.since >= failoverGiveUp && (try+1 == len(pushTimes) || !c.w.root.TakesOver()): // its turn may have come late
 		c.w.inc(RescuesGivenUp)
 		o.of.GivenUp++
 	case o.stuck && len(via) > 0 && c.hasBudget():

@@ -59,8 +59,16 @@ func (l *lab) rescueAt(n *node, via []netip.AddrPort) {
 	r := n.Root.NewFailover(func() []netip.AddrPort { return via })
 	done := make(chan struct{})
 	go func() { defer close(done); r.Run(ctx) }()
-	l.Cleanup(func() { cancel(); <-done })
-	l.saviours = append(l.saviours, r)
+	stop := func() { cancel(); <-done }
+	l.Cleanup(stop)
+	l.saviours, l.rescueStops = append(l.saviours, r), append(l.rescueStops, stop)
+}
+
+// stopRescues ends the failover at all members.
+func (l *lab) stopRescues() {
+	for _, stop := range l.rescueStops {
+		stop()
+	}
 }
 
 // rescues adds up the reports of all members about the last failure.

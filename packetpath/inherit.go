@@ -25,7 +25,7 @@ import (
 //	head     clock 8 | listen addresses, in the order of their index
 //	session  identity 71 | key | version 8 | planet 8 | heard 8 | observed 8 | probe 1 | unused 24 |
 //	         number of partners 1 | partners, 5 each | number of paths 1 | paths |
-//	         its last regular HELLO 8 | former members 4 | 1 if partners are lost 1 | its ready standby 4
+//	         its last regular HELLO 8 | former members 4 | 1 if partners are lost 1
 //	standby  a session whose only path is the one on which the standby reaches it
 //	path     endpoint | local endpoint | index of the listen address 2 | flags 1 | port in its HELLO 2 | round trip 4 |
 //	         heard 8 | proved 8 | kept 8 | echoed 8 | ID of that ECHO 8
@@ -173,8 +173,7 @@ func (e *exporter) session(s *session) {
 		b = s.appendPaths(b)
 	}
 	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.reach.HelloMs())), s.reach.Formers())
-	b = append(b, byte(index(s.marks.has(markLostPartners))))
-	e.record(kind, binary.BigEndian.AppendUint32(b, s.readyStandby.Load()))
+	e.record(kind, append(b, byte(index(s.marks.has(markLostPartners)))))
 }
 
 func (s *session) appendPaths(b []byte) []byte {
@@ -248,8 +247,11 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 
 // inheritStandby adds a session as that of a standby. Its path must not count as one of the session, or packets would bring the peer here.
 func (r *Root) inheritStandby(s *session) {
-	if len(s.paths) == 0 || !r.sessions.hasRoomForOthers() {
+	if len(s.paths) == 0 {
 		return
+	}
+	if old := r.sessions.get(s.id.Address); old != nil {
+		r.sessions.remove(old)
 	}
 	sb := &standby{}
 	sb.at.Store(s.paths[0])
@@ -352,7 +354,6 @@ func (d *importer) session() *session {
 	}
 	if len(d.rest) > 0 { // or here
 		s.marks.set(markLostPartners, d.number(1) != 0)
-		s.readyStandby.Store(uint32(d.number(4)))
 	}
 	return s
 }

@@ -28,7 +28,8 @@ type lab struct {
 	root  *packetpath.Root // of the first member
 	fsm   *fsm.FSM         // of the first member
 
-	saviours []*packetpath.Failover
+	saviours    []*packetpath.Failover
+	rescueStops []func()
 
 	connect func(*packetpath.Root) // gives each member that starts its controller or its services; may be nil
 }

@@ -8,13 +8,17 @@ import (
 // This file tells the pacer how this member keeps up. A member that is behind loses answers by itself. So it judges no path and no
 // endpoint meanwhile: each wrong verdict would cause resets or a failover, and so more load.
 
-// lateTick is the time, in ms, between two ticks of the maintenance loop that shows a lack of CPU time.
-const lateTick = 400
+const (
+	// lateTick is the time, in ms, between two ticks of the maintenance loop that shows a lack of CPU time.
+	lateTick = 400
+	// bytesOfADatagram is about the most that a datagram takes of a receive buffer.
+	bytesOfADatagram = 4 << 10
+)
 
 // loadMeter has what the last look at the load has left for the next one. The maintenance loop owns it.
 type loadMeter struct {
-	lookedMs int64 // 0: the last tick has not looked
-	dropped  uint64
+	lookedMs          int64 // 0: the last tick has not looked
+	dropped, received uint64
 }
 
 // adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
@@ -26,19 +30,40 @@ func (w *worker) adjustPace(m *loadMeter) {
 		return
 	}
 	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(r.view.State())}
-	var dropped uint64
+	var dropped, capacity uint64
 	for _, l := range r.sockets.listeners {
 		for _, conn := range l.conns {
 			stats := conn.Stats()
-			dropped += stats.Overflowed
+			dropped, capacity = dropped+stats.Overflowed, uint64(stats.RecvBuffer/bytesOfADatagram)
 			load.Fill = max(load.Fill, float64(stats.Waiting)/float64(max(1, stats.RecvBuffer)))
 		}
 	}
+	received := r.total(Received)
 	if m.lookedMs != 0 {
-		load.Dropped, load.IsLate = dropped-min(dropped, m.dropped), w.now-m.lookedMs > lateTick
+		load.Loss = lossShare(dropped-min(dropped, m.dropped), received-m.received, capacity)
+		load.IsLate = w.now-m.lookedMs > lateTick
 	}
-	m.lookedMs, m.dropped = w.now, dropped
+	*m = loadMeter{lookedMs: w.now, dropped: dropped, received: received}
 	r.pacer.Adjust(load, w.now)
+}
+
+// lossShare returns the share of the datagrams that found a socket full. The kernel also counts those with a wrong checksum as dropped,
+// which anybody can send. So drops count only if enough datagrams have come to fill a buffer.
+func lossShare(dropped, received, capacity uint64) float64 {
+	if dropped == 0 || received < capacity {
+		return 0
+	}
+	return float64(dropped) / float64(dropped+received)
+}
+
+// total returns the sum of one counter over all workers.
+func (r *Root) total(k Counter) (n uint64) {
+	r.counting.Lock()
+	defer r.counting.Unlock()
+	for _, c := range r.counters {
+		n += c.published[k].Load()
+	}
+	return n
 }
 
 func isAnyMemberBusy(state *fsm.State) bool {

@@ -49,6 +49,7 @@ type maintenance struct {
 // rttBook holds the work in progress. The maintenance loop owns it.
 type rttBook struct {
 	checks           checks
+	reminders        Bucket // see mayAskStandby
 	membersHash      uint64 // see watchMembers
 	membersChangedMs int64
 	clientSeenMs     int64 // last visit of a client

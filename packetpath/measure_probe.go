@@ -210,9 +210,7 @@ func (s *session) endProbes(now int64) (isUnused bool) {
 	}
 	s.marks.set(markProbed, false)
 	slot.Store(nil)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return peer.ownsSession && len(s.paths) == 0 && s.standby.Load() == nil
+	return peer.ownsSession && !s.hasPaths() && s.standby.Load() == nil
 }
 
 // cancelProbes makes the next ECHO of the peer count as its arrival.

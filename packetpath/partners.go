@@ -105,7 +105,6 @@ func (s *session) addPartner(a vl1.Address) bool {
 	isNew := s.partnersOrNew().add(a)
 	if isNew {
 		s.stood.set(0) // the next message to its standby is due, with the list
-		s.readyStandby.Store(0)
 	}
 	return isNew
 }
@@ -267,7 +266,7 @@ func (w *worker) partnersFromMember(b []byte) {
 		if partner := vl1.AddressFrom(b); partner == lostPartners {
 			s.marks.set(markLostPartners, true)
 		} else {
-			s.partnersOrNew().add(partner)
+			s.addPartner(partner)
 		}
 	}
 }

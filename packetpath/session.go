@@ -2,7 +2,6 @@ package packetpath
 
 import (
 	"iter"
-	"math"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -360,6 +359,17 @@ func (s *session) find(from origin) *path {
 	return nil
 }
 
+func (s *session) hasPaths() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.paths) > 0
+}
+
+// isForOther reports whether the session exists only because of another member.
+func (s *session) isForOther() bool {
+	return s.best.Load() == nil && (s.standby.Load() != nil || s.marks.has(markProbed))
+}
+
 // route returns the path for relays to the peer, or nil.
 func (s *session) route(now int64) *path { return live(&s.best, now) }
 
@@ -532,9 +542,10 @@ func (t *sessionTable) limit() int64 { return t.max + min(t.max, t.forOthers.Loa
 
 func (t *sessionTable) hasRoomForOthers() bool { return t.forOthers.Load() < t.max }
 
-// insertForOther adds the session of a peer of another member, or returns the present session of the address.
+// insertForOther adds the session of a peer of another member, or returns the present session of the address. It returns nil if the
+// table is full.
 func (t *sessionTable) insertForOther(s *session) *session {
-	present := t.insertUpTo(s, math.MaxInt64)
+	present := t.insertUpTo(s, 2*t.max)
 	if present == s {
 		t.forOthers.Add(1)
 	}

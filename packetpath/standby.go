@@ -29,11 +29,12 @@ import (
 // all the time.
 const (
 	standbyEvery     = 30_000  // ms between two choices of the standby of a peer
-	standbyFor       = 100_000 // ms after a message until the standby checks that it is still the successor
+	standbyFor       = 100_000 // ms for which a standby lasts after a message, or after it has last been the successor in the log
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
 
 	// readyStandbyLevel is the first feature level whose standbys go on by themselves, and outlast an upgrade.
 	readyStandbyLevel = 7
+	reminderRate      = 2_000 // messages a second, below that level
 )
 
 // standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
@@ -74,23 +75,31 @@ func incarnationID(state *fsm.State, id table.MemberID) uint32 {
 
 // askStandby chooses the standby of a peer now and then, and after a change of the members. It notifies one that is not ready.
 func (w *worker) askStandby(s *session, b *rttBook) {
-	at, ready, pacer := s.route(w.now), s.readyStandby.Load(), &w.root.pacer
-	isDue := w.link != nil && at != nil && s.stood.since(w.now) >= min(standbyEvery, w.now-b.membersChangedMs)
-	if !isDue || (ready == 0 && !pacer.Allows(pace.Standbys, w.now)) {
+	at := s.route(w.now)
+	if w.link == nil || at == nil || s.stood.since(w.now) < min(standbyEvery, w.now-b.membersChangedMs) {
 		return
 	}
+	state, hasNews := w.root.view.State(), s.stood.ms() == 0
 	to := w.chooseStandby(s, at)
-	if to != 0 && ready == incarnationID(w.root.view.State(), to) {
+	if to != 0 && !hasNews && s.readyStandby.Load() == incarnationID(state, to) {
 		return
 	}
 	s.readyStandby.Store(0)
 	switch {
 	case to == 0: // it needs none
-	case pacer.Take(pace.Standbys, 1, w.now):
+	case w.mayAskStandby(state, b):
 		w.sendToStandby(to, s, at, kindStandby)
 	default:
 		s.stood.set(0)
 	}
+}
+
+// mayAskStandby takes a step of the budget. Standbys that need reminders would end if these had to wait for more urgent jobs.
+func (w *worker) mayAskStandby(state *fsm.State, b *rttBook) bool {
+	if state.Feature() < readyStandbyLevel {
+		return b.reminders.Take(w.now, 1, reminderRate, reminderRate/5)
+	}
+	return w.root.pacer.Take(pace.Standbys, 1, w.now)
 }
 
 // noteStandby handles the message of a member that is ready as the standby of a peer, or no longer is.
@@ -197,7 +206,8 @@ func (w *worker) endStandby(s *session) {
 	}
 }
 
-// isSuccessor reports whether this member would take a peer of another one that it reaches as a standby. at may be nil.
+// isSuccessor reports whether this member would take a peer of another one that it reaches as a standby. That includes a peer whose
+// member has failed: its turn in the failover may be minutes away. at may be nil.
 func (w *worker) isSuccessor(s *session, at *path) bool {
 	var rec table.Record
 	r, state := w.root, w.root.view.State()
@@ -205,8 +215,8 @@ func (w *worker) isSuccessor(s *session, at *path) bool {
 		return false
 	}
 	v6 := !at.addr.Addr().Is4()
-	member, ok := state.Attached(&rec, v6)
-	return ok && r.successorFor(state, &rec, !v6, v6, member) == r.member
+	member, isServed := state.Attached(&rec, v6)
+	return !isServed || r.successorFor(state, &rec, !v6, v6, member) == r.member
 }
 
 // uses reports whether a peer has sent something on a path of this family recently.
@@ -246,6 +256,7 @@ func (w *worker) standbyPacket(s *session, sb *standby, p vl1.Packet, from origi
 			sb.at.Store(at)
 			sb.challenged.CompareAndSwap(at, nil)
 			w.tellMember(s, at, kindStandbyReady)
+			w.root.noteChange(s)
 		}
 	case vl1.VerbPushDirectPaths: // clients send their addresses with other answers now and then
 		return same
@@ -294,12 +305,15 @@ func (w *worker) keepStandbyOpen(s *session) {
 		return
 	}
 	at := sb.at.Load()
-	if w.now > sb.until.Load() {
-		if !w.isSuccessor(s, at) {
-			w.endStandby(s)
-			return
-		}
+	if sb.until.Load()-w.now < standbyFor-standbyEvery && w.isSuccessor(s, at) {
 		sb.until.Store(w.now + standbyFor)
+	}
+	if w.now > sb.until.Load() {
+		w.endStandby(s)
+		if !s.hasPaths() && !s.marks.has(markProbed) {
+			w.endSession(s) // it would count as one of a device of this member
+		}
+		return
 	}
 	if at != nil {
 		w.excuseMissedEcho(at)

@@ -84,6 +84,24 @@ func TestAStandbyIsAskedAgain(t *testing.T) {
 	}
 }
 
+// In a large failover, the turn of a client may come minutes after the death of its member.
+func TestAStandbyWaitsForALateFailover(t *testing.T) {
+	withStandbys(t, 100, func(l *lab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.behindNAT(c.addr)
+		c.liveWithPulse(time.Minute)
+		l.stopRescues()
+		l.nodes[0].Stop()
+		l.lose(1)
+		c.near = l.nodes[1].V4
+		c.live(4 * time.Minute)
+		echoes := c.echoes
+		if c.live(time.Minute); c.echoes == echoes {
+			t.Error("the standby no longer keeps the NAT open")
+		}
+	})
+}
+
 func TestAStandbyOutlastsAnUpgrade(t *testing.T) {
 	withStandbys(t, 100, func(l *lab) {
 		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))

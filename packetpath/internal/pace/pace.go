@@ -36,7 +36,7 @@ const (
 
 // Load is what a member sees of its own backlog at one moment. The zero value is that of an idle member.
 type Load struct {
-	Dropped    uint64  // datagrams that its sockets have dropped since the last look
+	Loss       float64 // the share of the datagrams since the last look that found a socket full
 	Fill       float64 // of its fullest socket, from 0 to 1
 	Newcomers  int     // packets that wait for a key agreement
 	IsLate     bool    // this look has come much later than planned
@@ -44,10 +44,10 @@ type Load struct {
 }
 
 // losesAnswers reports whether answers of devices are probably lost or late at the member itself.
-func (l Load) losesAnswers() bool { return l.Dropped >= 32 || l.Fill > 1.0/2 }
+func (l Load) losesAnswers() bool { return l.Loss >= 0.05 || l.Fill > 1.0/2 }
 
 func (l Load) hasBacklog() bool {
-	return l.Dropped > 0 || l.Fill > 1.0/8 || l.Newcomers > 1_000 || l.IsLate
+	return l.Loss >= 0.01 || l.Fill > 1.0/8 || l.Newcomers > 1_000 || l.IsLate
 }
 
 // Pacer has the budgets of all jobs of a member. The zero value is ready. Any goroutine may use it, and no method allocates.

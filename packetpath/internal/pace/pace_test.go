@@ -39,7 +39,7 @@ func (m *member) runTick() {
 	overflow := max(0, m.backlog-m.buffer)
 	m.backlog -= overflow
 	m.dropped += overflow
-	m.Adjust(Load{Dropped: uint64(overflow), Fill: m.backlog / m.buffer, AnyoneBusy: m.isBusy}, m.now)
+	m.Adjust(Load{Loss: overflow / (overflow + m.capacity*tick/1000), Fill: m.backlog / m.buffer, AnyoneBusy: m.isBusy}, m.now)
 }
 
 // finish returns the seconds until a job is done.
@@ -104,7 +104,7 @@ func TestWorkEndsOnAMemberThatNeverKeepsUp(t *testing.T) {
 	var p Pacer
 	taken := 0
 	for now := int64(start); now < start+60_000; now += tick {
-		p.Adjust(Load{Dropped: 1_000, Fill: 1}, now)
+		p.Adjust(Load{Loss: 0.5, Fill: 1}, now)
 		for p.Take(Failover, 1, now) {
 			taken++
 		}
@@ -120,8 +120,8 @@ func TestBehindAndOverloaded(t *testing.T) {
 		lasts, later           int64
 		isBehind, isOverloaded bool
 	}{
-		{load: Load{Dropped: 1, Fill: 0.3, Newcomers: 50_000, IsLate: true}, lasts: 20_000},
-		{load: Load{Dropped: 100}, isBehind: true},
+		{load: Load{Loss: 0.04, Fill: 0.3, Newcomers: 50_000, IsLate: true}, lasts: 20_000},
+		{load: Load{Loss: 0.05}, isBehind: true},
 		{load: Load{Fill: 0.9}, lasts: 9_000, later: 2_900, isBehind: true},
 		{load: Load{Fill: 0.9}, lasts: 9_000, later: 3_000},
 		{load: Load{Fill: 0.9}, lasts: 10_000, isBehind: true, isOverloaded: true},

@@ -134,7 +134,7 @@ var rules = [reasonCount]Rule{
 		Method: Offer, NeedsKeepalive: true,
 	},
 	ArrivalUnconfirmed: {
-		Name: "arrival_unconfirmed", Sign: "its first keepalive after a failover or a failed handoff has not come",
+		Name: "arrival_unconfirmed", Sign: "its first keepalive after a failover, the offer of a standby or a failed handoff has not come",
 		Limit: LimitOthers,
 	},
 	FormerMemberFailed: {
