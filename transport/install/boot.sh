@@ -1,4 +1,4 @@
-# A device must be in the network after a reboot, too. These functions set $undo_boot and $undo_moon: commands, each with "; " after it.
+# A device must be in the network after a reboot, too. These functions set the commands $undo_moon and $undo_boot, which ends with "; ".
 
 # listed_in_openwrt NETWORK. OpenWrt builds the home of ZeroTier again at each start, and joins only the networks of its configuration.
 listed_in_openwrt() { uci -q show zerotier | grep -Eq "\.(id|join)=.*$1"; }
@@ -56,7 +56,7 @@ orbit_moon() {
   running_home=$home
   [ ! -f /etc/config/zerotier ] || running_home=$usual_home
   if write_moon "$home" && write_moon "$running_home" && zt orbit "$moon_id" "$moon_id" >/dev/null; then
-    undo_moon="$shown_cli deorbit $moon_id; ${sudo}rm -f '$home/$moon_file'; "
+    undo_moon="$shown_cli deorbit $moon_id; ${sudo}rm -f '$home/$moon_file'"
   else
     echo "The moon of the cluster could not be added, so this device relays only through the roots of its planet." >&2
   fi

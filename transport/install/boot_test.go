@@ -23,12 +23,14 @@ func (d *device) mustRedeem() (output string) {
 	return output
 }
 
-func (d *device) undo(output string) {
+func (d *device) undo(output string) (said string) {
 	d.t.Helper()
 	_, line, _ := strings.Cut(output, "undoes it all:")
-	if output, err := d.sh("sh", line); err != nil {
-		d.t.Errorf("undo: %v\n%s", err, output)
+	said, err := d.sh("sh", line)
+	if err != nil {
+		d.t.Errorf("undo: %v\n%s", err, said)
 	}
+	return said
 }
 
 func (d *device) lacks(name string) bool {

@@ -74,7 +74,8 @@ find_openwrt_home() {
   [ -n "$section" ] || fail 'ZeroTier is off: enable it in /etc/config/zerotier, then run this again.'
   configured=$(openwrt_option config_path)
   home=${configured:-/etc/zerotier}
-  keep_in_firmware_upgrade
+  # A firmware upgrade keeps config_path but not its directory. ZeroTier does not start without the directory.
+  keep_in_firmware_upgrade "${home%/}/" || fail "Cannot write $kept. Nothing was changed."
   if [ -z "$configured" ]; then
     # Without the copy, ZeroTier runs in this directory, and writes its metrics to flash every five seconds.
     if mkdir -p "$home" && uci set "zerotier.$section.config_path=$home" && uci set "zerotier.$section.copy_config_path=1"; then
@@ -91,12 +92,12 @@ openwrt_option() {
   uci -q show zerotier | grep -F "zerotier.$section.$1=" | sed "s/^[^=]*='\(.*\)'/\1/" | tail -n 1
 }
 
-# A firmware upgrade keeps config_path but not its directory. ZeroTier does not start without the directory.
+# keep_in_firmware_upgrade PATH adds a file or a directory to those that OpenWrt keeps.
 keep_in_firmware_upgrade() {
   kept=/etc/sysupgrade.conf
-  ! grep -qsxF -e "${home%/}" -e "${home%/}/" "$kept" || return 0
+  ! grep -qsxF -e "${1%/}" -e "${1%/}/" "$kept" || return 0
   [ -z "$(tail -c 1 "$kept" 2>/dev/null)" ] || echo >>"$kept"
-  echo "${home%/}/" >>"$kept" || fail "Cannot write $kept. Nothing was changed."
+  echo "$1" >>"$kept"
 }
 
 # begin checks the rights, and finds ZeroTier.
@@ -112,7 +113,7 @@ begin() {
   file=$home/planet
   backup=$home/planet.before
   undo_planet="${sudo}mv -f '$backup' '$file' && $sudo$restart"
-  [ -n "$restart" ] || undo_planet="${sudo}mv -f '$backup' '$file' # then restart ZeroTier"
+  [ -n "$restart" ] || undo_planet="${sudo}mv -f '$backup' '$file' && echo 'Now restart ZeroTier.'"
 }
 
 replace_planet() {

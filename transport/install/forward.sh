@@ -1,11 +1,13 @@
 PATH=$PATH:/usr/sbin:/sbin
 settings=/proc/sys/net
 directory=$(dirname "$0")
+run=/var/run # OpenWrt 23.05 has no /run. Elsewhere, both are the same directory.
+[ -d $run ] || run=/run
 # These two are for all networks of this machine.
-changed=/run/zerotier-gateway.settings # the settings that a gateway has changed, with their former values
+changed=$run/zerotier-gateway.settings # the settings that a gateway has changed, with their former values
 closing=zt_gateways                    # the name of closing_rules
 
-applied=/run/zerotier-gateway.$chain # what the rules were made from; it exists while the gateway runs
+applied=$run/zerotier-gateway.$chain # what the rules were made from; it exists while the gateway runs
 watch_every=5                        # seconds
 drain_for=10                         # seconds in which the cluster notices that its probes fail
 ignored_probers=''
@@ -247,6 +249,7 @@ remove() {
   fi
   locked stop
   rm -f "$local_start" "$0"
+  [ ! -f /etc/sysupgrade.conf ] || sed -i "\\|^/etc/.*zerotier-gateway[-/]${chain#zt_}\$|d" /etc/sysupgrade.conf # OpenWrt
   rmdir "$directory" 2>/dev/null || true # it may be a gateway of another network, too
 }
 

@@ -102,6 +102,8 @@ become_gateway() {
 }
 
 keep_gateway() {
+  [ ! -f /etc/config/zerotier ] || { keep_in_firmware_upgrade "$gateway_file" && keep_in_firmware_upgrade "$gateway_local"; } ||
+    echo "Forwarding ends with the next firmware upgrade, because $kept cannot be written." >&2
   start_at_boot ||
     echo "Forwarding ends with the next reboot. To keep it, run this at each start: sh $gateway_file start && sh $gateway_file watch &" >&2
 }

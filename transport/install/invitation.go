@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -135,6 +136,8 @@ type Invitation struct {
 	Controllers []vl1.Address // whose networks a device keeps with the planet
 	Links       []Link        // are tried in turn
 	Names       *Names        // nil: the network has none
+	// NoAddresses is set if the network assigns none, as in a bridged LAN with DHCP. The script then does not wait for one.
+	NoAddresses bool
 	// ForeignRoots are those of a planet on which the cluster is a guest. A device that has one of them keeps its planet.
 	ForeignRoots []vl1.Address
 	// Moon is orbited by those devices, so that they relay through the cluster. nil: none.
@@ -149,9 +152,24 @@ type Invitation struct {
 	NoMasquerade bool           // packets from and to those ranges keep their source address; those to the internet never do
 }
 
+// maxAddresses is how many addresses a script tries: those of the largest planet, and a name. The command of a single server passes the
+// script as one argument, which Linux limits to 128 KiB.
+const maxAddresses = vl1.MaxRoots*vl1.MaxEndpoints + 1
+
+// usableNames returns nil if the network has no names, or if its domain is not a DNS name.
+func (v *Invitation) usableNames() *Names {
+	if v.Names == nil || v.Names.check() != nil {
+		return nil
+	}
+	return v.Names
+}
+
 func (v *Invitation) fill(script, names string) string {
 	var links, wgetLinks []string
 	for _, l := range v.Links {
+		if len(wgetLinks) >= maxAddresses {
+			break
+		}
 		links = append(links, l.inScript())
 		wgetLinks = append(wgetLinks, l.wgetOptions()+l.URL)
 		if other := l.IPv6URL(); other != "" { // wget cannot give a URL two addresses
@@ -163,7 +181,12 @@ func (v *Invitation) fill(script, names string) string {
 		raw := v.Moon.AppendBinary(nil)
 		moonID, moonCommands, moonBase64 = vl1.Address(v.Moon.ID).String(), printfCommands(raw), base64.StdEncoding.EncodeToString(raw)
 	}
+	knownName, domain := "", ""
+	if n := v.usableNames(); n != nil {
+		knownName, domain = n.Known, n.searchDomain()
+	}
 	return strings.NewReplacer(
+		"@KNOWN_NAME@", knownName, "@DOMAIN@", domain, "@ASSIGNS@", strconv.FormatBool(!v.NoAddresses),
 		"@MOON_ID@", moonID, "@MOON@", moonCommands, "@MOON_BASE64@", moonBase64,
 		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),
 		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names, "@FOREIGN_ROOTS@", anyOf(v.ForeignRoots),
@@ -173,9 +196,11 @@ func (v *Invitation) fill(script, names string) string {
 
 // anyOf returns the alternatives of a regular expression.
 func anyOf(addresses []vl1.Address) string {
-	texts := make([]string, len(addresses))
-	for i, a := range addresses {
-		texts[i] = a.String()
+	var texts []string
+	for _, a := range addresses {
+		if !slices.Contains(texts, a.String()) {
+			texts = append(texts, a.String())
+		}
 	}
 	return strings.Join(texts, "|")
 }
@@ -183,10 +208,8 @@ func anyOf(addresses []vl1.Address) string {
 // Shell returns the script for Linux, macOS and FreeBSD.
 func (v *Invitation) Shell() string {
 	names := "false\n"
-	if v.Names != nil {
-		if script, err := NamesShell(v.Names); err == nil { // otherwise the domain is no DNS name, and the script says that names are off
-			names = script
-		}
+	if n := v.usableNames(); n != nil {
+		names = n.shell()
 	}
 	script := strings.Replace(invitationShell, "@GATEWAY@", v.gatewayShell(), 1)
 	if v.MovesFrom != 0 {

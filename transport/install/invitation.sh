@@ -12,14 +12,58 @@ give_up() {
   fail "$1 This device is as it was."
 }
 
+# has_ip reports whether the interface has an address of the network. ZeroTier also lists those that it has refused to set.
+has_ip() {
+  is_configured "$network" || return
+  @ASSIGNS@ || return 0
+  ips=$(addresses_in "$network" | tr , ' ')
+  [ -n "$ips" ] || return
+  adapter=$(row_of "$network" | cut -d ' ' -f 3)
+  shown=$({ ip -o addr show dev "$adapter" || ifconfig "$adapter"; } 2>/dev/null) || return 0 # it may be in another container
+  for ip in $ips; do
+    ! printf '%s\n' "$shown" | grep -qwF "${ip%/*}" || return 0
+  done
+  return 1
+}
+
+why_no_ip() {
+  if ! is_configured "$network"; then
+    echo "ZeroTier has not set up the network: see $shown_cli listnetworks"
+  elif [ -z "$(addresses_in "$network")" ]; then
+    echo 'it has no IP address in the network. Ask the operator to give it one.'
+  else
+    echo "ZeroTier has not set its address $(addresses_in "$network"). Run $shown_cli set $network allowManaged=1,"
+    echo 'and for a public address also allowGlobal=1.'
+  fi
+}
+
 install_names() {
 @NAMES@}
 
+resolves_on_macos() { dscacheutil -q host -a name "$known_name" | grep -q '_address: '; }
+
+# turn_on_names sets $fault if names fail. On a device without a resolver that it can configure, it only warns.
 turn_on_names() {
+  known_name='@KNOWN_NAME@'
   zt set "$network" allowDNS=1 >/dev/null
-  [ "$(uname -s)" = Linux ] || return 0
-  said=$(install_names 2>&1) || printf 'The names of the network do not work here yet: %s\n' "$(printf '%s\n' "$said" | tail -n 1 | sed 's/ Nothing was changed.$//')" >&2
+  case ${known_name:+$(uname -s)} in
+  '') echo 'The names of the network do not work, because its domain is not a DNS name.' >&2 ;;
+  Darwin) await 20 resolves_on_macos || fault="it cannot look up $known_name. Do the rules of the network let it reach port 53?" ;;
+  Linux) turn_on_linux_names ;;
+  *) echo "ZeroTier cannot set up names on this system. Make your resolver send @DOMAIN@ to the DNS server of the network." >&2 ;;
+  esac
+}
+
+turn_on_linux_names() {
+  said=$(install_names 2>&1)
+  code=$?
+  why=$(printf '%s\n' "$said" | tail -n 1 | sed 's/ Nothing was changed.$//')
   undo_names=$(printf '%s\n' "$said" | sed -n 's/^  \(.*systemctl disable.*\)/\1; /p')
+  case $code in
+  0) ;;
+  3) echo "The names of the network do not work here yet: $why" >&2 ;; # see no_resolver
+  *) fault="the names of the network do not work: $why" ;;
+  esac
 }
 
 main() {
@@ -40,17 +84,19 @@ and run the install command again. The invitation is not used yet."
   ask redeem || give_up "$answer"
   trap - INT TERM
   keep_gateway
-  await 30 is_configured "$network" || echo "The device is let in, but ZeroTier has not set up the network: see $shown_cli listnetworks" >&2
-  undo_names=''
-  ! @HAS_NAMES@ || turn_on_names
+  fault='' undo_names=''
+  await 30 has_ip || fault=$(why_no_ip)
+  @ASSIGNS@ || echo 'The network assigns no IP addresses. Give its interface one by DHCP, or by hand.' >&2
+  [ -n "$fault" ] || ! @HAS_NAMES@ || turn_on_names
   orbit_moon
   stays=1
   keep_after_reboot || stays=''
   printf '%s\n' "$answer"
   [ -z "$is_gateway" ] || echo "It forwards to $gateway_ranges."
   undo_after "${is_gateway:+${sudo}sh $gateway_file remove; }$undo_names$shown_cli leave $network"
+  [ -z "$fault" ] || fail "The device is authorized, but $fault
+When that is fixed, run the install command again. It does not count as another use."
   [ -n "$stays" ] || fail "$lost_at_reboot"
-  is_configured "$network"
 }
 
 main "$@" </dev/null

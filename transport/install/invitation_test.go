@@ -12,11 +12,13 @@ import (
 )
 
 const clientStub = `#!/bin/sh
+[ ! -e ROOT/stopped ] || { echo 'Error connecting to the ZeroTier service'; exit 1; }
 case $1 in
 info) echo '200 info 1234567890 1.14.2 ONLINE' ;;
 listpeers) [ ! -e ROOT/guest ] || echo '200 listpeers 778cde7190 192.0.2.1/9993;10;10 2 1.14.2 PLANET'
   ! cmp -s ROOT/running ROOT/new || echo '200 listpeers a7971e720e 203.0.113.1/9993;10;10 2 1.14.2 PLANET' ;;
-listnetworks) for id in $(cat ROOT/networks); do echo "200 listnetworks $id my home 00:00:00:00:00:00 OK PRIVATE zt0 10.1.0.2/24"; done ;;
+listnetworks) echo '200 listnetworks <nwid> <name> <mac> <status> <type> <dev> <ZT assigned ips>'
+  for id in $(cat ROOT/networks); do echo "200 listnetworks $id my home 00:00:00:00:00:00 OK PRIVATE zt0 $(cat ROOT/listed)"; done ;;
 join) grep -q "$2" ROOT/networks || echo "$2" >>ROOT/networks ;;
 leave) grep -v "$2" ROOT/networks >ROOT/left; mv ROOT/left ROOT/networks ;;
 orbit) echo "$2" >ROOT/orbits ;;
@@ -39,8 +41,9 @@ func invitedDevice(t *testing.T, files map[string]string) *device {
 	t.Helper()
 	d := newDevice(t, "var/lib/zerotier-one", map[string]string{
 		"systemd": "", "networks": "", "var/lib/zerotier-one/planet": oldPlanet, "answer-check": "ok\n200", "answer-redeem": "Welcome.\n200",
-		"dev/net/tun": "",
+		"dev/net/tun": "", "listed": "fd00::2/88,10.1.0.2/24", "set": "10.1.0.2/24",
 	})
+	d.write("bin/ip", "#!/bin/sh\necho \"7: zt0 inet $(cat "+d.root+"/set) scope global zt0\"\n")
 	d.write("bin/zerotier-cli", strings.ReplaceAll(clientStub, "ROOT", d.root))
 	d.write("bin/curl", strings.ReplaceAll(curlStub, "ROOT", d.root))
 	for name, content := range files {
@@ -112,5 +115,71 @@ func TestRefusedInvitationChangesNothing(t *testing.T) {
 		if d.has(oldPlanet, ""); err == nil || !strings.Contains(output, "It is used up.") {
 			t.Errorf("refused at %s: %v\n%s", action, err, output)
 		}
+	}
+}
+
+// TestUndoKeepsWhatAnotherNetworkNeeds: only the last network of the cluster takes the planet or the moon with it.
+func TestUndoKeepsWhatAnotherNetworkNeeds(t *testing.T) {
+	for shared, files := range map[string]map[string]string{"planet": nil, "moon": {"guest": ""}} {
+		d := invitedDevice(t, files)
+		isInstalled := func() bool { return d.read("var/lib/zerotier-one/planet") != oldPlanet || !d.lacks("orbits") }
+		first, v := d.mustRedeem(), invitation()
+		v.Network++
+		second, err := d.line(v.Shell()).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%v\n%s", err, second)
+		}
+		said := d.undo(string(second))
+		if !isInstalled() || d.read("networks") != invitedTo || !strings.Contains(said, "The "+shared+" stays") {
+			t.Errorf("the first network has lost its %s: %s", shared, said)
+		}
+		d.write("stopped", "")
+		if d.undo(first); !isInstalled() {
+			t.Errorf("the %s is gone, although ZeroTier could not list its networks", shared)
+		}
+		d.remove("stopped")
+		if d.undo(first); isInstalled() {
+			t.Errorf("the %s stays after the last network", shared)
+		}
+	}
+}
+
+func TestSuccessNeedsAnAddressAndNames(t *testing.T) {
+	const macOS = "#!/bin/sh\necho Darwin"
+	for name, c := range map[string]struct {
+		files       map[string]string
+		noAddresses bool
+		works       bool
+		want        string
+	}{
+		"all is well":              {works: true, want: "resolvectl revert"},
+		"no address":               {files: map[string]string{"listed": "-"}, want: "it has no IP address"},
+		"the address is not set":   {files: map[string]string{"set": "10.1.0.23/24"}, want: "allowManaged=1"},
+		"the network assigns none": {files: map[string]string{"listed": "-"}, noAddresses: true, works: true, want: "by DHCP"},
+		"DNS is silent":            {files: map[string]string{"silent": ""}, want: "but the names of the network do not work"},
+		"no systemd-resolved":      {files: map[string]string{"fails/systemctl is-active": ""}, works: true, want: "do not work here yet"},
+		"macOS finds no name": {
+			files: map[string]string{"bin/uname": macOS, "bin/dscacheutil": "#!/bin/sh"}, want: "look up dns.home.zt",
+		},
+		"macOS": {
+			files: map[string]string{"bin/uname": macOS, "bin/dscacheutil": "#!/bin/sh\necho 'ip_address: 10.1.0.1'"}, works: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := invitedDevice(t, c.files)
+			d.write("etc/systemd/system/other", "")
+			d.write("running", d.read("new"))
+			d.write("bin/client", d.read("bin/zerotier-cli"))
+			d.write("bin/zerotier-cli", "#!/bin/sh\n[ $1 = get ] && echo zt0 || exec "+d.root+"/bin/client \"$@\"")
+			for _, name := range []string{"systemctl", "systemd-escape", "resolvectl", "getent"} {
+				d.write("bin/"+name, strings.ReplaceAll(namesStub, "ROOT", d.root))
+			}
+			v := invitation()
+			v.Names, v.NoAddresses = homeNames(), c.noAddresses
+			output, err := d.line(strings.NewReplacer("await 30", "await 0", "await 20", "await 0").Replace(v.Shell())).CombinedOutput()
+			if (err == nil) != c.works || !strings.Contains(string(output), c.want) || !strings.Contains(string(output), "undoes it all") {
+				t.Errorf("%v, want %q:\n%s", err, c.want, output)
+			}
+		})
 	}
 }

@@ -95,10 +95,14 @@
     } catch { Write-Warning "The moon of the cluster could not be added: $_" }
   }
 
-  # Write-Undo prints a line that runs some commands, and puts the planet back.
+  # Write-Undo prints a line that runs some commands. All networks of the cluster share the planet and the moon, so the line removes these
+  # only if ZeroTier lists no such network.
   function Write-Undo($undo) {
-    if ($done.moon) { $undo += "; zerotier-cli deorbit $($done.moon)" }
-    if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+    $shared = $what = ''
+    if ($done.moon) { $what, $shared = 'moon', "zerotier-cli deorbit $($done.moon)" }
+    if (-not $guest -and (Test-Path $backup)) { $what, $shared = 'planet', "Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+    $isUnused = "(zerotier-cli listnetworks | Out-String) -match '(?s)^200 (?!.*listnetworks (@CONTROLLERS@))'"
+    if ($shared) { $undo += "; if ($isUnused) { $shared } else { 'The $what stays, because another network may need it.' }" }
     Write-Host "This command undoes it all:`n`n  $undo`n"
   }
 

@@ -27,6 +27,7 @@ ask() {
   form="device=$address${subnets:+&subnets=$subnets}"
   post=post_by_curl servers=$links
   command -v curl >/dev/null || post=post_by_wget servers=$wget_links
+  last_round=$(($(date +%s) + 60)) # one round over a large cluster can take minutes
   for _ in 1 2 3 4 5; do
     while read -r link; do
       # shellcheck disable=SC2086 # the link has options before it
@@ -38,6 +39,7 @@ ask() {
     done <<END_OF_LINKS
 $servers
 END_OF_LINKS
+    [ "$(date +%s)" -lt "$last_round" ] || break
     sleep 1
   done
   answer="No server could answer: $answer"
@@ -51,6 +53,7 @@ has_planet() { [ -n "$1" ] && zt listpeers 2>/dev/null | grep -Eq " ($1) .* PLAN
 # row_of NETWORK prints its status, type, interface and addresses. Its name, before them, may have any words.
 row_of() { zt listnetworks 2>/dev/null | sed -n "s/^200 listnetworks $1 .* \([^ ][^ ]* [^ ][^ ]* [^ ]* [^ ][^ ]*\)\$/\1/p"; }
 is_configured() { row_of "$1" | grep -q '^OK '; }
+addresses_in() { row_of "$1" | cut -d ' ' -f 4 | sed 's/^-$//'; }
 
 has_address() {
   address=$(zt info 2>/dev/null | sed -n 's/^200 info \([0-9a-f]*\) .*/\1/p')
@@ -125,9 +128,12 @@ join_network() {
 on a host, run modprobe tun."
 }
 
-# undo_after COMMANDS prints a line that runs them, takes back what boot.sh has done, and puts the planet back.
+# undo_after COMMANDS prints a line that runs them, and takes back what boot.sh has done.
+# All networks of the cluster share the planet and the moon, so the line removes these only if ZeroTier lists no such network.
 undo_after() {
-  set -- "$undo_boot$undo_moon$1"
-  [ -n "$guest" ] || [ ! -e "$backup" ] || set -- "$1; $undo_planet"
+  shared=$undo_moon what=moon
+  [ -n "$guest" ] || [ ! -e "$backup" ] || shared=$undo_planet what=planet
+  is_needed="! $shown_cli info >/dev/null || $shown_cli listnetworks | grep -Eq 'listnetworks ($controllers)'"
+  set -- "$undo_boot$1${shared:+; if $is_needed; then echo 'The $what stays, because another network may need it.'; else $shared; fi}"
   printf 'This command undoes it all:\n\n  %s\n\n' "$1"
 }

@@ -14,11 +14,20 @@
   if ($env:SSH_CONNECTION -or $PSSenderInfo) {
     $log = Join-Path $zt 'move.log'
     [IO.File]::WriteAllText($log, '')
-    $work = "`$env:ROOTD_YES = 1; & { try { & {$self}; 'Done.' } catch { `"`$_`" } } *>&1 | Out-File -Encoding utf8 '$log'"
+    # A command line takes 32,767 characters, so the script goes into a private file of this user. The worker reads it as text, because the
+    # execution policy may forbid script files.
+    $copy = [IO.Path]::GetTempFileName()
+    [IO.File]::WriteAllText($copy, $self)
+    $quoted = [Management.Automation.Language.CodeGeneration]::EscapeSingleQuotedStringContent($copy)
+    $run = "`$text = [IO.File]::ReadAllText('$quoted'); [IO.File]::Delete('$quoted'); & ([ScriptBlock]::Create(`$text))"
+    $work = "`$env:ROOTD_YES = 1; & { try { $run; 'Done.' } catch { `"`$_`" } } *>&1 | Out-File -Encoding utf8 '$log'"
     $command = 'powershell.exe -NoProfile -NonInteractive -EncodedCommand ' + [Convert]::ToBase64String([Text.Encoding]::Unicode.GetBytes($work))
     Write-Host "Moving to network $network. If this connection breaks, the move goes on: see $log."
     $worker = Invoke-CimMethod -ClassName Win32_Process -MethodName Create -Arguments @{ CommandLine = $command }
-    if ($worker.ReturnValue -ne 0) { throw "Windows cannot start the move: error $($worker.ReturnValue). Nothing was changed." }
+    if ($worker.ReturnValue -ne 0) {
+      [IO.File]::Delete($copy)
+      throw "Windows cannot start the move: error $($worker.ReturnValue). Nothing was changed."
+    }
     Wait-Process -Id $worker.ProcessId -ErrorAction SilentlyContinue
     $lines = @(Get-Content $log)
     if ($lines[-1] -ne 'Done.') { throw "The move has failed: $lines" }

@@ -4,7 +4,6 @@
 
 old='@OLD_NETWORK@'
 @JOIN@
-addresses_in() { row_of "$1" | cut -d ' ' -f 4 | sed 's/^-$//'; }
 is_up() { is_configured "$network" && { [ -z "$old_addresses" ] || [ -n "$(addresses_in "$network")" ]; }; }
 
 # neighbours_at INTERFACE prints the IPv4 addresses with which this device has talked there lately.

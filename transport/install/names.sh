@@ -7,9 +7,12 @@ servers='@SERVERS@'
 domains='@DOMAINS@'
 test_name='@TEST_NAME@'
 
+no_resolver=3 # the exit status on a device that this script cannot configure
+
+# fail MESSAGE [STATUS]
 fail() {
   echo "$1" >&2
-  exit 1
+  exit "${2:-1}"
 }
 
 # find_client finds the command-line tool and the unit of ZeroTier, and the interface of the network.
@@ -27,6 +30,13 @@ find_client() {
   esac
 }
 
+# An interface inherits DNS over TLS and DNSSEC from the machine, and the server has neither. ZeroTier encrypts the queries.
+# default-route keeps other names away from the server. systemd 239 lacks it, and does the same because of the reverse zones.
+commands() {
+  printf '%s' "resolvectl domain $interface $domains && resolvectl dnsovertls $interface no && resolvectl dnssec $interface no && "
+  echo "{ resolvectl default-route $interface no || true; } && resolvectl dns $interface $servers"
+}
+
 # systemd-resolved forgets the settings of an interface when either of them restarts. So the unit runs after each start of both.
 # Containers have no device units: there it follows ZeroTier, and retries until the interface exists.
 unit_text() {
@@ -38,7 +48,7 @@ StartLimitIntervalSec=10min
 StartLimitBurst=100
 
 [Service]
-ExecStart=/bin/sh -c 'resolvectl domain $interface $domains && resolvectl dns $interface $servers'
+ExecStart=/bin/sh -c '$(commands)'
 Restart=on-failure
 RestartSec=2
 
@@ -63,7 +73,7 @@ main() {
   [ "$(id -u)" = 0 ] || fail 'Run this as root.'
   umask 022
   if ! command -v resolvectl >/dev/null || ! systemctl is-active --quiet systemd-resolved 2>/dev/null; then
-    fail "systemd-resolved does not run. Turn it on, or make your resolver send ${test_name#*.} to $servers. Nothing was changed."
+    fail "systemd-resolved does not run. Turn it on, or make your resolver send ${test_name#*.} to $servers. Nothing was changed." $no_resolver
   fi
   find_client
   unit=zerotier-names-$network.service

@@ -61,7 +61,7 @@ func TestNames(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for _, want := range []string{
-		"systemctl reenable --quiet zerotier-names-", "resolvectl domain ztabcdefgh ~home.zt ~1.10.in-addr.arpa\n",
+		"systemctl reenable --quiet zerotier-names-", "resolvectl domain ztabcdefgh home.zt ~1.10.in-addr.arpa\n",
 		"resolvectl dns ztabcdefgh 10.1.0.1 fd00::1\n", "systemctl disable --now zerotier-names-", "resolvectl revert ztabcdefgh",
 	} {
 		if calls := d.read("calls"); !strings.Contains(calls, want) {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -50,10 +51,21 @@ function Get-NetConnectionProfile {
 function Set-NetConnectionProfile($InterfaceIndex, $NetworkCategory) {
   [IO.File]::WriteAllText('ROOT/profile', "$InterfaceIndex $NetworkCategory")
 }
+function Get-NetIPAddress($IPAddress) { if ($IPAddress -eq '10.1.0.2' -and -not (Test-Path ROOT/unmanaged)) { $IPAddress } }
+function Set-DnsClient($InterfaceAlias, $ConnectionSpecificSuffix) {
+  if ('ZeroTier One [a7971e720d000001]' -notlike $InterfaceAlias) { throw 'no such adapter' }
+  [IO.File]::WriteAllText('ROOT/suffix', $ConnectionSpecificSuffix)
+}
+function Clear-DnsClientCache { }
+function Resolve-DnsName($Name, [switch]$DnsOnly, [switch]$QuickTimeout) {
+  if ($Name -ne 'dns.home.zt' -or (Test-Path ROOT/no-dns)) { throw 'DNS name does not exist' }
+  '10.1.0.1'
+}
+function zerotier-cli($command) { if ($command -eq 'listnetworks') { Get-Content ROOT/listnetworks } }
 function Restart-Service { Copy-Item -Force ROOT/ZeroTier/One/planet ROOT/running }
 function Invoke-CimMethod($ClassName, $MethodName, $Arguments) {
   $text = [Text.Encoding]::Unicode.GetString([Convert]::FromBase64String(($Arguments.CommandLine -split ' ')[-1]))
-  if ($Arguments.CommandLine.Length -gt 32000) { throw 'too long for Windows' }
+  if ($Arguments.CommandLine.Length -gt 32767) { throw 'too long for Windows' }
   [IO.File]::WriteAllText('ROOT/worker.ps1', ". ROOT/parts.ps1; $text")
   $env:SSH_CONNECTION = $null
   @{ ReturnValue = 0; ProcessId = (Start-Process -PassThru (Get-Process -Id $PID).Path '-NoProfile', '-File', 'ROOT/worker.ps1').Id }
@@ -77,6 +89,7 @@ func newWindows(t *testing.T) *windows {
 	w.write(windowsHome+"/authtoken.secret", "secret\n")
 	w.write(windowsHome+"/planet", oldPlanet)
 	w.write(windowsHome+"/networks.d/"+oldID+".conf", "its configuration")
+	w.write("o'temp/other", "")
 	w.write("parts.ps1", strings.ReplaceAll(windowsParts, "ROOT", w.root))
 	if err := os.Symlink(testenv.Program(t, "curl"), w.root+"/curl.exe"); err != nil {
 		t.Fatal(err)
@@ -144,7 +157,9 @@ func (w *windows) listNetworks() []any {
 
 func (w *windows) script(moves bool) string {
 	v := invitation()
-	if v.Links = []install.Link{{URL: w.url + "/i/code"}}; moves {
+	v.Names = homeNames()
+	v.Links = append([]install.Link{{URL: w.url + "/i/code"}}, largestLinks()...) // only the first is used
+	if moves {
 		v.MovesFrom = 0x8056c2e21c000001
 	}
 	return v.PowerShell()
@@ -155,10 +170,14 @@ func (w *windows) line(script string, env ...string) *exec.Cmd {
 	w.write("script", strings.NewReplacer(
 		"[Security.Principal.WindowsIdentity]::GetCurrent()", "0", "[Environment]::GetFolderPath('CommonApplicationData')", "'"+w.root+"'",
 	).Replace(script))
-	line := install.Link{URL: w.url + "/i/code"}.PowerShellLine()
+	return w.command(install.Link{URL: w.url + "/i/code"}.PowerShellLine(), env...)
+}
+
+func (w *windows) command(line string, env ...string) *exec.Cmd {
 	command := fmt.Sprintf(`. %s/parts.ps1; try { %s } catch { Write-Host "$_"; exit 1 }`, w.root, line)
 	c := exec.CommandContext(w.t.Context(), "pwsh", "-NoProfile", "-NonInteractive", "-Command", command)
-	c.Env = append(env, "PATH="+w.root+":"+os.Getenv("PATH"), "HOME="+w.root, "POWERSHELL_TELEMETRY_OPTOUT=1", "POWERSHELL_UPDATECHECK=Off")
+	c.Env = append(env, "PATH="+w.root+":"+os.Getenv("PATH"), "HOME="+w.root, "TMPDIR="+w.root+"/o'temp")
+	c.Env = append(c.Env, "POWERSHELL_TELEMETRY_OPTOUT=1", "POWERSHELL_UPDATECHECK=Off")
 	return c
 }
 
@@ -194,6 +213,37 @@ func TestPowerShellInvitation(t *testing.T) {
 	w.is(false, "check", oldID)
 	w.says(w.line(w.script(false), "ROOTD_YES=1"), true, "Answer to redeem.")
 	w.is(true, "check check redeem", oldID, newID)
+	if got := w.read("suffix"); got != "home.zt" {
+		t.Errorf("the suffix for short names: %s", got)
+	}
+}
+
+func TestPowerShellSuccessNeedsAnAddressAndNames(t *testing.T) {
+	for file, want := range map[string]string{"unmanaged": "allowManaged=1", "no-dns": "cannot look up dns.home.zt"} {
+		t.Run(file, func(t *testing.T) {
+			w := newWindows(t)
+			w.write(file, "")
+			w.says(w.line(strings.Replace(w.script(false), "$seconds = 30", "$seconds = 2", 1), "ROOTD_YES=1"), false, want)
+		})
+	}
+}
+
+func TestPowerShellUndoKeepsWhatAnotherNetworkNeeds(t *testing.T) {
+	w := newWindows(t)
+	output, err := w.line(w.script(false), "ROOTD_YES=1").CombinedOutput()
+	_, undo, found := strings.Cut(string(output), "undoes it all:")
+	if err != nil || !found {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	const head = "200 listnetworks <nwid> <name>\n200 listnetworks " + oldID + " other\n"
+	for _, list := range []string{head + "200 listnetworks a7971e720d000002 work\n", "Error connecting to the ZeroTier service\n"} {
+		w.write("listnetworks", list)
+		w.says(w.command(undo), true, "The planet stays")
+		w.is(true, "check redeem", oldID, newID)
+	}
+	w.write("listnetworks", head)
+	w.says(w.command(undo), true, "")
+	w.is(false, "check redeem", oldID, newID)
 }
 
 func TestPowerShellAddsTheMoon(t *testing.T) {
@@ -237,6 +287,9 @@ func TestPowerShellMove(t *testing.T) {
 			w.is(true, map[string]string{"at the desk": "", "over SSH": "check "}[name]+"check moving moved", newID)
 			if w.networks[newID]["allowDefault"] != true {
 				t.Errorf("the settings are %v", w.networks)
+			}
+			if left, _ := filepath.Glob(w.root + "/o'temp/tmp*"); left != nil {
+				t.Errorf("the copy of the script stays: %s", left)
 			}
 			if got := w.read("profile"); got != "8 Private" {
 				t.Errorf("the firewall profile of the new adapter: %s", got)

@@ -52,7 +52,7 @@ func TestNamesUnit(t *testing.T) {
 		eventually(t, "the unit has configured the resolver", func() bool {
 			calls, _ := os.ReadFile(s.path("/run/resolvectl"))
 			state, _ := s.command("systemctl", "is-active", unit).Output()
-			configured := strings.Contains(string(calls), "domain ztabcdefgh ~home.zt\n") &&
+			configured := strings.Contains(string(calls), "domain ztabcdefgh home.zt\n") &&
 				strings.Contains(string(calls), "dns ztabcdefgh 10.1.0.1\n")
 			return configured && string(state) == "inactive\n"
 		})
