@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -161,10 +162,10 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		made.Notes = append(made.Notes, gatewayNotes(a.state(), n.Network, &q.InvitationTerms)...)
 		return made, nil
 	}
-	made.Shell, made.PowerShell, made.Link = links[0].ShellLine(), links[0].PowerShellLine(), links[0].URL
+	addCommands(made, links)
 	made.Notes = append(made.Notes, a.addNames(ctx, n, q)...)
 	if links[0].Pin != "" {
-		made.LinkIPv6 = links[0].IPv6URL()
+		made.LinkIPv6 = linkForIPv6(links)
 		made.Notes = append(made.Notes, a.o.Pages.AddressNotes()...)
 	}
 	if len(v.GatewayTo) > 0 {
@@ -176,6 +177,30 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		attempt.What += " (invitation " + v.ID() + ")"
 	}
 	return made, a.records.Edit(ctx, "invite", decide)
+}
+
+// addCommands gives an invitation its link and its install commands.
+func addCommands(made *admin.NewInvitation, links []install.Link) {
+	var omitted int
+	made.Link = links[0].URL
+	made.PowerShell, _ = install.PowerShellLine(links) // it has room for the largest planet
+	if made.Shell, omitted = install.ShellLine(links); omitted > 0 {
+		const note = "the command for Linux leaves out %d of the members' addresses, because the shell of OpenWrt takes only 510 characters"
+		made.Notes = append(made.Notes, fmt.Sprintf(note, omitted))
+	}
+}
+
+// linkForIPv6 returns the first URL with an IPv6 address. It is empty if there is none, or if the first link has one.
+func linkForIPv6(links []install.Link) string {
+	if strings.Contains(links[0].URL, "[") {
+		return ""
+	}
+	for _, l := range links {
+		if url := cmp.Or(l.IPv6URL(), l.URL); strings.Contains(url, "[") {
+			return url
+		}
+	}
+	return ""
 }
 
 // getsNames reports whether a network gets a DNS service with an invitation. After its first device, the lack of one may be a choice.

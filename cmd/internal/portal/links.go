@@ -1,19 +1,20 @@
 package portal
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 )
 
 // server is where a member serves the pages. An address is invalid if the member lacks that family.
 type server struct {
-	name   string
 	v4, v6 netip.AddrPort
+	more   []netip.AddrPort // its further endpoints, such as that in its LAN
+	down   bool
 }
 
 // Links returns the ways to a path, the best first: the name while it has a valid certificate, this member, the others. If
@@ -23,9 +24,7 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, s := range append([]server{p.ownServer()}, p.otherServers()...) {
-		all = append(all, s.links(path, key.pin)...)
-	}
+	all = linksOf(append([]server{p.ownServer()}, p.otherServers()...), path, key.pin)
 	r := p.lastReach()
 	if name, ok := p.nameLink(r.ownKey); ok {
 		name.URL += path
@@ -36,6 +35,49 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl portal set --help")
 	}
 	return all, nil
+}
+
+// linksOf returns the links of all servers, those that are down last. An install command may have room for only the first few. So the
+// second link of a server comes beside the first of the next one: neither many endpoints nor many members push out the other.
+func linksOf(servers []server, path, pin string) (all []install.Link) {
+	var up, down [][]install.Link
+	for _, s := range servers {
+		if s.down {
+			down = append(down, s.links(path, pin))
+		} else {
+			up = append(up, s.links(path, pin))
+		}
+	}
+	for _, l := range slices.Concat(diagonals(up), diagonals(down)) {
+		if !slices.Contains(all, l) { // members behind one router have the same address
+			all = append(all, l)
+		}
+	}
+	return all
+}
+
+// diagonals returns the cells in the order of the sum of their row and column.
+func diagonals(rows [][]install.Link) []install.Link {
+	var bySum [][]install.Link
+	for i, row := range rows {
+		for j, l := range row {
+			for len(bySum) <= i+j {
+				bySum = append(bySum, nil)
+			}
+			bySum[i+j] = append(bySum[i+j], l)
+		}
+	}
+	return slices.Concat(bySum...)
+}
+
+// putFirst moves the link with a host to the front. The device has just reached that one, and would wait for each that it cannot reach.
+func putFirst(links []install.Link, host string) []install.Link {
+	for i, l := range links {
+		if at := "://" + host + "/"; strings.Contains(l.URL, at) || strings.Contains(l.IPv6URL(), at) {
+			return slices.Concat(links[i:i+1], links[:i], links[i+1:])
+		}
+	}
+	return links
 }
 
 // withName adds the link with the name. That name may be the address of a member, whose link has the other family, too.
@@ -52,7 +94,7 @@ func withName(all []install.Link, name install.Link, last bool) []install.Link {
 
 // AddressNotes implements [admission.Pages].
 func (p *Portal) AddressNotes() []string {
-	notes := missingFamily(p.ownServer(), p.otherServers())
+	notes := phoneNotes(p.ownServer(), p.otherServers())
 	name, named := p.nameLink(p.lastReach().ownKey)
 	switch {
 	case !named || p.lastReach().nameFails():
@@ -65,11 +107,25 @@ func (p *Portal) AddressNotes() []string {
 }
 
 func (p *Portal) ownServer() server {
-	s := server{name: p.o.Cluster.Name(), v6: p.o.ListensIPv6()}
+	s := server{v6: p.o.ListensIPv6()}
 	if at := p.o.Listens(); at.Addr().Is4() {
 		s.v4 = at
 	}
+	s.addEndpoints(p.o.Cluster.Endpoints())
 	return s
+}
+
+// addEndpoints adds the further addresses of each family that the server has.
+func (s *server) addEndpoints(endpoints []netip.AddrPort) {
+	for _, e := range endpoints {
+		first := s.v6
+		if e.Addr().Is4() {
+			first = s.v4
+		}
+		if at := netip.AddrPortFrom(e.Addr(), first.Port()); first.IsValid() && at != first && !slices.Contains(s.more, at) {
+			s.more = append(s.more, at)
+		}
+	}
 }
 
 // otherServers returns the other members. The log does not have their TCP ports, so it assumes the port of this member.
@@ -78,18 +134,20 @@ func (p *Portal) otherServers() (all []server) {
 	if !own.IsValid() {
 		return nil
 	}
-	members := p.state().Members
-	for i := range members {
-		if m := &members[i]; m.ID != p.o.Cluster.ID() {
-			all = append(all, serverAt(m.Name, m.Endpoints, own.Port()))
+	state := p.state()
+	for i := range state.Members {
+		if m := &state.Members[i]; m.ID != p.o.Cluster.ID() {
+			s := serverAt(m.Endpoints, own.Port())
+			s.down = state.StatusOf(m.ID) != fsm.StatusUp
+			all = append(all, s)
 		}
 	}
 	return all
 }
 
-// serverAt returns a server at the first endpoint of each family.
-func serverAt(name string, endpoints []netip.AddrPort, port uint16) server {
-	s := server{name: name}
+// serverAt returns a server at the addresses of some endpoints.
+func serverAt(endpoints []netip.AddrPort, port uint16) server {
+	var s server
 	for _, e := range slices.Backward(endpoints) {
 		if at := netip.AddrPortFrom(e.Addr(), port); e.Addr().Is4() {
 			s.v4 = at
@@ -97,37 +155,33 @@ func serverAt(name string, endpoints []netip.AddrPort, port uint16) server {
 			s.v6 = at
 		}
 	}
+	s.addEndpoints(endpoints)
 	return s
 }
 
-// links returns one link for both families, or one for each if their ports differ.
+// links begins with one link for both families, or one for each if their ports differ. Each further address has its own.
 func (s server) links(path, pin string) (all []install.Link) {
-	for _, at := range []netip.AddrPort{s.v4, s.v6} {
+	for _, at := range append([]netip.AddrPort{s.v4, s.v6}, s.more...) {
 		if at.IsValid() {
-			all = append(all, install.Link{URL: "https://" + strings.TrimSuffix(at.String(), ":443") + path, Pin: pin})
+			all = append(all, install.Link{URL: "https://" + hostAt(at) + path, Pin: pin})
 		}
 	}
-	if len(all) == 2 && s.v4.Port() == s.v6.Port() {
+	if s.v4.IsValid() && s.v6.IsValid() && s.v4.Port() == s.v6.Port() {
 		all[0].IPv6 = s.v6.Addr()
-		return all[:1]
+		return slices.Delete(all, 1, 2)
 	}
 	return all
 }
 
-// missingFamily returns a note if the cluster has an address family in which the line of this member does not work. The line names no
-// other member, because another program may have port 443 there.
-func missingFamily(own server, others []server) (notes []string) {
-	if own.v4.IsValid() && own.v6.IsValid() && own.v4.Port() != own.v6.Port() {
-		return []string{"a device that has only IPv6 cannot use this invitation: give both families the same port in tcp.listen"}
+func hostAt(at netip.AddrPort) string { return strings.TrimSuffix(at.String(), ":443") }
+
+// phoneNotes names the addresses that some phones need. Unlike an install command, a link has only one address.
+func phoneNotes(own server, others []server) []string {
+	if i := slices.IndexFunc(own.more, func(at netip.AddrPort) bool { return at.Addr().IsPrivate() }); i >= 0 {
+		return []string{"if a phone in the LAN of this server cannot open the link, replace its address with " + hostAt(own.more[i])}
 	}
-	const note = "a device that has only %s cannot use this invitation: make one at member %s"
-	for _, other := range others {
-		switch {
-		case other.v6.IsValid() && !own.v6.IsValid():
-			return []string{fmt.Sprintf(note, "IPv6", other.name)}
-		case other.v4.IsValid() && !own.v4.IsValid():
-			return []string{fmt.Sprintf(note, "IPv4", other.name)}
-		}
+	if i := slices.IndexFunc(others, func(s server) bool { return s.v4.IsValid() && !s.down }); i >= 0 && !own.v4.IsValid() {
+		return []string{"for a phone that has only IPv4, replace the address in the link with " + hostAt(others[i].v4)}
 	}
 	return nil
 }

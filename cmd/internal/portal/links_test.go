@@ -4,41 +4,65 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/rootd/rootd/transport/install"
 )
 
-func serverOf(name string, endpoints ...string) server {
+func serverOf(endpoints ...string) server {
 	var all []netip.AddrPort
 	for _, e := range endpoints {
-		all = append(all, netip.MustParseAddrPort(e))
+		all = append(all, netip.AddrPortFrom(netip.MustParseAddr(e), 9993))
 	}
-	return serverAt(name, all, 443)
+	return serverAt(all, 443)
 }
 
-func TestLinksOfAServer(t *testing.T) {
-	const v4, v6 = "192.0.2.1:9993", "[2001:db8::1]:9993"
-	twoPorts := serverOf("a", v4)
-	twoPorts.v6 = netip.MustParseAddrPort("[2001:db8::1]:8443")
+func TestLinksOfServers(t *testing.T) {
+	const a4, a6, b4, c4, lan = "192.0.2.1", "2001:db8::1", "192.0.2.2", "192.0.2.3", "192.168.1.2"
+	twoPorts, down := serverOf(a4), serverOf(b4)
+	twoPorts.v6, down.down = netip.MustParseAddrPort("[2001:db8::1]:8443"), true
 	for name, c := range map[string]struct {
-		own, other  server
-		links, note string
+		servers     []server
+		hosts, note string
 	}{
-		"IPv4":             {serverOf("a", v4), serverOf("b", v4), "https://192.0.2.1/i", ""},
-		"IPv6":             {serverOf("a", v6), serverOf("b", v6), "https://[2001:db8::1]/i", ""},
-		"both":             {serverOf("a", v6, v4, "192.0.2.9:9993"), serverOf("b", v4), "https://192.0.2.1/i https://[2001:db8::1]/i", ""},
-		"another has IPv6": {serverOf("a", v4), serverOf("b", v4, v6), "https://192.0.2.1/i", "only IPv6 cannot use this invitation: make one at member b"},
-		"another has IPv4": {serverOf("a", v6), serverOf("b", v4), "https://[2001:db8::1]/i", "only IPv4 cannot use this invitation: make one at member b"},
-		"two ports":        {twoPorts, serverOf("b"), "https://192.0.2.1/i, https://[2001:db8::1]:8443/i", "the same port in tcp.listen"},
+		"IPv4":             {[]server{serverOf(a4), serverOf(b4)}, "192.0.2.1, 192.0.2.2", ""},
+		"IPv6":             {[]server{serverOf(a6)}, "[2001:db8::1]", ""},
+		"both":             {[]server{serverOf(a6, a4)}, "192.0.2.1 [2001:db8::1]", ""},
+		"in a LAN":         {[]server{serverOf(a4, lan, lan)}, "192.0.2.1, 192.168.1.2", "with 192.168.1.2"},
+		"another has IPv4": {[]server{serverOf(a6), serverOf(b4)}, "[2001:db8::1], 192.0.2.2", "with 192.0.2.2"},
+		"two ports":        {[]server{twoPorts}, "192.0.2.1, [2001:db8::1]:8443", ""},
+		"one is down":      {[]server{serverOf(a4), down, serverOf(c4)}, "192.0.2.1, 192.0.2.3, 192.0.2.2", ""},
+		"one router":       {[]server{serverOf(a4), serverOf(a4, lan)}, "192.0.2.1, 192.168.1.2", ""},
+		"many endpoints": {
+			[]server{serverOf(a4, "192.0.2.7", "192.0.2.8", "192.0.2.9"), serverOf(b4)},
+			"192.0.2.1, 192.0.2.7, 192.0.2.2, 192.0.2.8, 192.0.2.9", "",
+		},
 	} {
-		var links []string
-		for _, l := range c.own.links("/i", "pin") {
-			links = append(links, strings.TrimSpace(l.URL+" "+l.IPv6URL()))
+		if got := hostsOf(linksOf(c.servers, "/i", "pin")); got != c.hosts {
+			t.Errorf("%s: links to %q, want %q", name, got, c.hosts)
 		}
-		if got := strings.Join(links, ", "); got != c.links {
-			t.Errorf("%s: links %q, want %q", name, got, c.links)
-		}
-		note := strings.Join(missingFamily(c.own, []server{c.other}), "\n")
+		note := strings.Join(phoneNotes(c.servers[0], c.servers[1:]), "\n")
 		if !strings.HasSuffix(note, c.note) || (note == "") != (c.note == "") {
 			t.Errorf("%s: note %q, want %q", name, note, c.note)
+		}
+	}
+}
+
+func hostsOf(links []install.Link) string {
+	var urls []string
+	for _, l := range links {
+		urls = append(urls, strings.TrimSpace(l.URL+" "+l.IPv6URL()))
+	}
+	return strings.NewReplacer("https://", "", "/i", "").Replace(strings.Join(urls, ", "))
+}
+
+func TestScriptBeginsWithTheHostThatServedIt(t *testing.T) {
+	links := linksOf([]server{serverOf("192.0.2.11"), serverOf("192.0.2.1", "2001:db8::1")}, "/i", "pin")
+	const first, second = "192.0.2.11", "192.0.2.1 [2001:db8::1]"
+	for host, want := range map[string]string{
+		"192.0.2.1": second + ", " + first, "[2001:db8::1]": second + ", " + first, "other.example": first + ", " + second,
+	} {
+		if got := hostsOf(putFirst(links, host)); got != want {
+			t.Errorf("from %s: %s, want %s", host, got, want)
 		}
 	}
 }

@@ -56,7 +56,8 @@ type phoneSteps struct {
 	PlanetLink string // "": the app needs no planet
 	Planet     string // base64
 	AsksName   bool
-	Link       *install.Link // for computers; nil: none
+	Shell      string // the install commands for computers; "": none
+	PowerShell string
 	Person     string
 	Own        []ownDevice // of that person
 	Failure    string

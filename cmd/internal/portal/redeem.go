@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/names"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -109,6 +110,10 @@ func (p *Portal) sendScript(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		script, err = p.scriptOf(r, v)
 	}
+	if errors.Is(err, errUnavailable) && len(p.state().Members) > 1 { // only a failed download makes the command try the next member
+		p.answerScript(w, "", err)
+		return
+	}
 	if err != nil {
 		p.answerScript(w, refuse(p.public(err).Text), nil)
 		return
@@ -136,7 +141,9 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	for _, c := range s.Networks.Controllers() {
 		script.Controllers = append(script.Controllers, c.Identity.Address)
 	}
-	script.Links, err = p.Links("/i/" + codeOf(r))
+	script.NoAddresses = n.Assign == admin.Assign{}
+	links, err := p.Links("/i/" + codeOf(r))
+	script.Links = putFirst(links, r.Host)
 	return script, err
 }
 
@@ -161,7 +168,9 @@ func (p *Portal) showSteps(w http.ResponseWriter, r *http.Request, failure error
 		return
 	}
 	steps := p.phoneSteps(r, v.Network)
-	steps.AsksName, steps.Link = v.Name == "", &links[0]
+	steps.AsksName, links = v.Name == "", putFirst(links, r.Host)
+	steps.Shell, _ = install.ShellLine(links)
+	steps.PowerShell, _ = install.PowerShellLine(links)
 	p.showPhone(w, steps, failure)
 }
 

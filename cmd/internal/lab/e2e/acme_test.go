@@ -162,11 +162,11 @@ func TestCertificateForAnAddress(t *testing.T) {
 		t.Errorf("notes: %s", notes)
 	}
 	for _, line := range []string{before.Shell, after.Shell} {
-		download := regexp.MustCompile(`\$\(curl ([^|]*--pinnedpubkey[^|]*) \|\|`).FindStringSubmatch(line)
+		download := regexp.MustCompile(`--pinnedpubkey (sha256//[^ "]+).*?(https://[^ ")]+/sh)`).FindStringSubmatch(line)
 		if download == nil {
 			t.Fatalf("no pin in %s", line)
 		}
-		args := strings.Fields("--noproxy * " + download[1])
+		args := []string{"--noproxy", "*", "-fsSk", "--pinnedpubkey", download[1], download[2]}
 		if output, err := exec.CommandContext(deadline(t), curl, args...).CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", line, err, output)
 		}
