@@ -91,7 +91,7 @@ func personOf(provider *records.Provider, inUse map[string]bool, subject string,
 		return nil, fmt.Errorf("%.100q cannot be the name of a person", who.Name)
 	}
 	who.readOrganization(provider, c)
-	who.readGroups(groupsClaim(provider.Provider), inUse, c)
+	who.readGroups(provider.Provider, inUse, c)
 	return who, nil
 }
 
@@ -134,7 +134,8 @@ func (who *Person) readOrganization(provider *records.Provider, c claims) {
 	}
 }
 
-func (who *Person) readGroups(claim string, inUse map[string]bool, c claims) {
+func (who *Person) readGroups(provider *admin.Provider, inUse map[string]bool, c claims) {
+	claim := groupsClaim(provider)
 	who.sentGroups = c.names(claim)
 	for _, sent := range who.sentGroups {
 		for _, name := range []string{sent, strings.TrimPrefix(sent, "/")} { // Keycloak sends paths
@@ -150,6 +151,15 @@ func (who *Person) readGroups(claim string, inUse map[string]bool, c claims) {
 		who.groupsUnknown = true
 		who.notes = append(who.notes, "the account has too many groups for a token; let the provider send only those of this application")
 	case len(inUse) > 0:
-		who.notes = append(who.notes, "the provider has sent no claim "+claim+"; see --scope and --groups-claim")
+		who.notes = append(who.notes, missingGroupsNote(provider))
 	}
+}
+
+// missingGroupsNote explains a token without groups. Dex leaves the claim out for a person who has none, even with the right settings.
+func missingGroupsNote(provider *admin.Provider) string {
+	note := "the provider has sent no claim " + groupsClaim(provider) + ", so the account may be in no group; if it is in one, see "
+	if slices.Contains(provider.Scopes, "groups") {
+		return note + "--groups-claim and the provider's settings"
+	}
+	return note + "--scope and --groups-claim"
 }

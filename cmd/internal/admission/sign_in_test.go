@@ -3,6 +3,7 @@ package admission
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,6 +46,18 @@ func TestClaims(t *testing.T) {
 		who, err := personOf(&records.Provider{Provider: &admin.Provider{}}, map[string]bool{"staff": true}, "7", test.claims, time.Now())
 		if err != nil || who.Name != test.name || len(who.Groups) != test.groups {
 			t.Errorf("%v: %+v, %v", test.claims, who, err)
+		}
+	}
+}
+
+// Dex sends no claim for a person without groups, even if it was asked for the scope.
+func TestAdviceForMissingGroups(t *testing.T) {
+	for scope, advisesScope := range map[string]bool{"groups": false, "other": true} {
+		provider := &records.Provider{Provider: &admin.Provider{Scopes: []string{scope}}}
+		who := must(personOf(provider, map[string]bool{"staff": true}, "7", claims{"email": "a@b", "email_verified": true}, time.Now()))
+		notes := strings.Join(who.notes, "; ")
+		if !strings.Contains(notes, "in no group") || strings.Contains(notes, "--scope") != advisesScope {
+			t.Errorf("with the scope %s: %s", scope, notes)
 		}
 	}
 }

@@ -67,6 +67,7 @@ func (e *env) printSignIn(ctx context.Context, s *admin.SignInStatus, err error)
 				row(stamp(r.At), r.What)
 			}
 		}
+		e.noteClientsWithoutLink(ctx, s)
 	})
 }
 
