@@ -33,6 +33,7 @@
     if (-not $knownName) { return }
     # ZeroTier sends the domain to the DNS server, but does not complete short names with it. The suffix goes away with the adapter.
     try { Set-DnsClient -InterfaceAlias "ZeroTier One*$network*" -ConnectionSpecificSuffix '@DOMAIN@' } catch { Write-Warning "Short names do not work: $_" }
+    if (-not $@ASSIGNS@) { return } # no name can be looked up without an address
     if (Wait-Until { Clear-DnsClientCache; Resolve-DnsName -DnsOnly -QuickTimeout $knownName }) { return }
     "it cannot look up $knownName. Do the rules of the network let it reach port 53?"
   }

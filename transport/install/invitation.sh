@@ -87,7 +87,13 @@ and run the install command again. The invitation is not used yet."
   fault='' undo_names=''
   await 30 has_ip || fault=$(why_no_ip)
   @ASSIGNS@ || echo 'The network assigns no IP addresses. Give its interface one by DHCP, or by hand.' >&2
-  [ -n "$fault" ] || ! @HAS_NAMES@ || turn_on_names
+  if [ -z "$fault" ] && @HAS_NAMES@; then
+    turn_on_names
+    if ! @ASSIGNS@ && [ -n "$fault" ]; then # no name can be looked up without an address
+      echo "Until it has one, $fault" >&2
+      fault=''
+    fi
+  fi
   orbit_moon
   stays=1
   keep_after_reboot || stays=''

@@ -156,6 +156,7 @@ func TestSuccessNeedsAnAddressAndNames(t *testing.T) {
 		"no address":               {files: map[string]string{"listed": "-"}, want: "it has no IP address"},
 		"the address is not set":   {files: map[string]string{"set": "10.1.0.23/24"}, want: "allowManaged=1"},
 		"the network assigns none": {files: map[string]string{"listed": "-"}, noAddresses: true, works: true, want: "by DHCP"},
+		"and so no name resolves":  {files: map[string]string{"listed": "-", "silent": ""}, noAddresses: true, works: true, want: "Until it has one"},
 		"DNS is silent":            {files: map[string]string{"silent": ""}, want: "but the names of the network do not work"},
 		"no systemd-resolved":      {files: map[string]string{"fails/systemctl is-active": ""}, works: true, want: "do not work here yet"},
 		"macOS finds no name": {

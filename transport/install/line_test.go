@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -97,21 +98,32 @@ func deadAndAlive(t *testing.T, script string) (dead []install.Link, alive insta
 		sum := sha256.Sum256(server.Certificate().RawSubjectPublicKeyInfo)
 		return server, install.Link{URL: server.URL + "/i/code", Pin: "sha256//" + base64.StdEncoding.EncodeToString(sum[:])}
 	}
-	_, unverified := serve(func(http.ResponseWriter, *http.Request) {
+	isForbidden := func(http.ResponseWriter, *http.Request) {
 		t.Error("the secret has reached a server that is not verified")
-	})
+	}
+	_, unverified := serve(isForbidden)
 	unverified.Pin = ""
+	_, impostor := serve(isForbidden)
+	impostor.Pin = otherPin
 	_, cutOff := serve(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "1000")
 		_, _ = io.WriteString(w, "echo part\n")
 	})
 	_, hangsUp := serve(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
 	_, alive = serve(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, script) })
-	return []install.Link{unverified, hangsUp, cutOff}, alive
+	return []install.Link{unverified, impostor, hangsUp, cutOff}, alive
 }
 
 func TestShellLineTriesEachLink(t *testing.T) {
 	dead, alive := deadAndAlive(t, `echo "whole $1"; exit 7`)
+	cases := []struct {
+		links []install.Link
+		want  string
+	}{ // the line has no room for all at once
+		{[]install.Link{dead[0], dead[2], dead[3], alive, dead[2]}, "whole --yes\n"},
+		{[]install.Link{dead[1], alive}, "whole --yes\n"},
+		{dead, ""},
+	}
 	for _, shell := range []string{"sh", "bash", "busybox"} {
 		for _, program := range []string{"curl", "wget"} {
 			t.Run(shell+" "+program, func(t *testing.T) {
@@ -121,12 +133,17 @@ func TestShellLineTriesEachLink(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				for want, links := range map[string][]install.Link{"whole --yes\n": append(dead[:3:3], alive, dead[1]), "": dead} {
-					line, _ := install.ShellLine(links)
+				lookup := exec.CommandContext(t.Context(), filepath.Join(bin, "sh"), "-c", "command -v "+program)
+				lookup.Env = []string{"PATH=" + bin}
+				if found, _ := lookup.Output(); !strings.HasPrefix(string(found), bin) {
+					t.Skip("this BusyBox prefers its own applet")
+				}
+				for _, tc := range cases {
+					line, _ := install.ShellLine(tc.links)
 					c := exec.CommandContext(t.Context(), "sh", "-c", line+" sh --yes")
 					c.Env = []string{"PATH=" + bin} // without a proxy
 					output, err := c.Output()
-					if err == nil || string(output) != want || (c.ProcessState.ExitCode() == 7) != (want != "") {
+					if err == nil || string(output) != tc.want || (c.ProcessState.ExitCode() == 7) != (tc.want != "") {
 						t.Errorf("%s: %v\n%s", line, err, output)
 					}
 				}
@@ -138,7 +155,7 @@ func TestShellLineTriesEachLink(t *testing.T) {
 func TestPowerShellLineTriesEachLink(t *testing.T) {
 	w := newWindows(t)
 	dead, alive := deadAndAlive(t, "'who' +\n'le'")
-	line, _ := install.PowerShellLine(append(dead[:3:3], alive))
+	line, _ := install.PowerShellLine(append(slices.Clip(dead), alive))
 	if output, err := w.command(line).Output(); err != nil || string(output) != "whole\n" {
 		t.Errorf("%s: %v\n%s", line, err, output)
 	}

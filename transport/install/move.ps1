@@ -23,10 +23,12 @@
     $work = "`$env:ROOTD_YES = 1; & { try { $run; 'Done.' } catch { `"`$_`" } } *>&1 | Out-File -Encoding utf8 '$log'"
     $command = 'powershell.exe -NoProfile -NonInteractive -EncodedCommand ' + [Convert]::ToBase64String([Text.Encoding]::Unicode.GetBytes($work))
     Write-Host "Moving to network $network. If this connection breaks, the move goes on: see $log."
-    $worker = Invoke-CimMethod -ClassName Win32_Process -MethodName Create -Arguments @{ CommandLine = $command }
-    if ($worker.ReturnValue -ne 0) {
+    try {
+      $worker = Invoke-CimMethod -ClassName Win32_Process -MethodName Create -Arguments @{ CommandLine = $command }
+      if ($worker.ReturnValue -ne 0) { throw "error $($worker.ReturnValue)" }
+    } catch {
       [IO.File]::Delete($copy)
-      throw "Windows cannot start the move: error $($worker.ReturnValue). Nothing was changed."
+      throw "Windows cannot start the move: $_. Nothing was changed."
     }
     Wait-Process -Id $worker.ProcessId -ErrorAction SilentlyContinue
     $lines = @(Get-Content $log)

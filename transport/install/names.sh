@@ -23,7 +23,8 @@ find_client() {
     cli=zerotier
     client=snap.zerotier.one.service
   fi
-  command -v $cli >/dev/null || fail 'zerotier-cli was not found. Install ZeroTier first: https://www.zerotier.com/download/'
+  command -v $cli >/dev/null ||
+    fail 'zerotier-cli was not found. Install ZeroTier, or run this where it is installed: https://www.zerotier.com/download/' $no_resolver
   interface=$($cli get "$network" portDeviceName 2>/dev/null)
   case $interface in
   '' | *[!a-zA-Z0-9_.-]*) fail "ZeroTier does not run, or has not joined the network: run $cli join $network. Nothing was changed." ;;

@@ -104,7 +104,7 @@ func TestServiceCommands(t *testing.T) {
 		{"service add home dns --tag role=2", "!service set home dns --tag role=2", 0},
 		{"service set home dns --tag team=lab", "!the network has no tag team", 0},
 		{"service set home dns --tag none", "names in home.zt\n", 1},
-		{"service install home", `domains='"~home.zt" "~0.20.10.in-addr.arpa"'`, 0},
+		{"service install home", `domains='"home.zt" "~0.20.10.in-addr.arpa"'`, 0},
 		{"service set home dns", "!name what to change", 0},
 		{"service add home web", "!--to is missing", 0},
 		{"service add home web --to 10.0.0.5:443 --to 10.1.0.5:443/tcp@fra1", "connect to web.home.zt", 1},

@@ -59,14 +59,14 @@ func newDevice(t *testing.T, bin binaries, name string, n int) *container {
 // accept runs the line in the output of rootctl network invite. Without a real client, it only fetches the script.
 func (h *container) accept(invitation string) {
 	h.t.Helper()
-	line := regexp.MustCompile(`sh -c "\$\((curl .*) \|\| echo exit 1\)"`).FindStringSubmatch(invitation)
+	line := regexp.MustCompile(`sh -c .*`).FindString(invitation)
 	switch {
-	case line == nil:
+	case line == "":
 		h.t.Fatalf("the invitation has no line:\n%s", invitation)
 	case hasRealClient(h.t):
-		h.sh(line[0])
+		h.sh(line)
 	default:
-		h.says("END_OF_INVITATION", line[1])
+		h.says("END_OF_INVITATION", strings.NewReplacer(`sh -c "$(`, `echo "$(`, `eval "$s"`, `echo "$s"`).Replace(line))
 	}
 }
 

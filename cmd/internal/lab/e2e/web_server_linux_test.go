@@ -122,7 +122,7 @@ func TestBesideNginx(t *testing.T) {
 	h.stop(h.nginx)
 	h.startNginx()
 	h.sh("rootctl pages status")
-	bothWork(h, "through nginx", "curl -fsS https://"+siteName+"/i/")
+	bothWork(h, "through nginx", `\$c https://`+siteName+"/i/")
 	h.says(`rootd_certificate_expiry_timestamp_seconds\{source="web_server"\} 1`, "curl -s 127.0.0.1:9994/metrics")
 	h.stop(h.nginx)
 	h.says(`NOT SERVED(?s:.*)connection refused`, "rootctl status")
