@@ -28,7 +28,8 @@ type check struct {
 	stopped    *path // the path on which the keepalives have stopped
 	sinceMs    int64 // of the last keepalive, or of the first ECHO
 	echoes     int
-	hasArrived bool // its first keepalive is due. A check that has neither this nor a path waits for a later one
+	hasArrived bool // its first keepalive is due. A check that has none of these and no path waits for a later one
+	lostRoot   bool // the same, because the other root has failed
 }
 
 // checks is a timing wheel with a slot for each tick of the maintenance loop, which owns it.
@@ -69,6 +70,8 @@ func (w *worker) runChecks(c *checks) {
 			w.checkPath(c, e)
 		case e.stopped != nil:
 			w.followKeepalive(e.s, e.stopped)
+		case e.lostRoot:
+			w.checkLatency(c, e)
 		case e.hasArrived && w.isBehind():
 			c.add(reset.KeepaliveOverdue, e)
 		case e.hasArrived:

@@ -111,6 +111,9 @@ func (r *resetter) decide(why reset.Reason, s *session, at *path) {
 	if why.Rule().NeedsKeepalive && device.Client == reset.Current {
 		r.checks.add(reset.KeepaliveOverdue, check{s: s, hasArrived: true})
 	}
+	if why == reset.RootFailed && decision == reset.Begin && device.Client == reset.Current {
+		r.checks.add(reset.KeepaliveOverdue, check{s: s, lostRoot: true})
+	}
 	switch decision {
 	case reset.Begin:
 		r.begin(why, s, at, families)

@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -50,6 +51,47 @@ func (w *worker) reclaim(s *session, asked *path) {
 			w.echoAsRelayed(s, at)
 		}
 	}
+}
+
+// checkLatency follows up on a client that should have come here after the other root has failed. It learns the round trip of a path
+// only from the answer to a HELLO on it. If that was lost, or went to another socket, this root counts as no better than the dead one
+// for a minute. A redirect to the same path makes the client send a HELLO.
+func (w *worker) checkLatency(c *checks, e check) {
+	const mostRedirects = 2
+	s := e.s
+	at := s.pathWithoutHello(w.now - 2*reset.KeepaliveOverdue)
+	if at == nil || s.relaysHere(w.now) || !w.testsPaths() || w.around.isWithdrawn || w.around.hasOtherRoot() || s.leaves(at, w.now) {
+		return
+	}
+	v6 := !at.addr.Addr().Is4()
+	own, ok := w.root.ownEndpoint(at, v6)
+	if !ok || !w.attachedHere(s, v6) {
+		return
+	}
+	if w.root.pacer.Take(pace.Resets, 1, w.now) {
+		e.echoes++
+		paths := []vl1.DirectPath{redirectPath(own)}
+		if other, ok := w.root.ownEndpoint(at, !v6); ok && live(s.family(!v6), w.now) != nil {
+			paths = append(paths, vl1.DirectPath{Endpoint: other}) // the redirect removes that path
+		}
+		w.findMain(s, at.addr) // only there is a further copy of the HELLO no replay
+		w.sendRedirect(at.origin, s, paths...)
+	}
+	if e.echoes < mostRedirects {
+		c.add(reset.CallTakes, e)
+	}
+}
+
+// pathWithoutHello returns a confirmed UDP path with a packet since a time, on which this member has answered no HELLO, or nil.
+func (s *session) pathWithoutHello(since int64) *path {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.paths {
+		if p.confirmed.Load() && !p.tcp && p.heard.Load() >= since && p.answered.Load() == 0 {
+			return p
+		}
+	}
+	return nil
 }
 
 // revivesPath reports whether a packet must go out as a direct one, even while this member is withdrawn. Without the answer to its HELLO, a

@@ -134,16 +134,16 @@ var rules = [reasonCount]Rule{
 		Method: Offer, NeedsKeepalive: true,
 	},
 	ArrivalUnconfirmed: {
-		Name: "arrival_unconfirmed", Sign: "its first keepalive after a failover, the offer of a standby or a failed handoff has not come",
+		Name: "arrival_unconfirmed", Sign: "its first keepalive after the failure of a member or of a handoff has not come",
 		Limit: LimitOthers,
 	},
 	FormerMemberFailed: {
 		Name: "former_member_failed", Sign: "a member has failed that the device has left without a handoff",
-		Method: Offer,
+		Method: Offer, NeedsKeepalive: true,
 	},
 	MemberFailedAtArrival: {
 		Name: "member_failed_at_arrival", Sign: "a member has failed, and the device has just come without a handoff or a keepalive",
-		Method: Offer,
+		Method: Offer, NeedsKeepalive: true,
 	},
 	KeepaliveMissing: {
 		Name: "keepalive_missing", Sign: "its keepalives reach no member, and it may use one that has failed",
