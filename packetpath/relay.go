@@ -524,6 +524,11 @@ func (w *worker) elsewhere(peer vl1.Address, s *session) (table.MemberID, bool) 
 			if here || s.answered(at, w.seenMillis(words.LastSeen()), w.now) {
 				return 0, false
 			}
+			// A member that is cut off cannot tell the log that the keepalives come here.
+			isCutOff := (!ok4 || !w.around.hears(v4)) && (!ok6 || !w.around.hears(v6))
+			if isCutOff && s.relaysHere(w.now) && !s.leaves(at, w.now) {
+				return 0, false
+			}
 		}
 	}
 	switch {

@@ -2,7 +2,10 @@ package packetpath_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 func TestClientWithoutARoundTripIsMadeToSendAHello(t *testing.T) {
@@ -35,4 +38,28 @@ func TestClientWithoutARoundTripIsMadeToSendAHello(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member that is cut off together with its devices cannot correct the log.
+func TestKeepalivesOverruleALogThatNamesASilentMember(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c, sender := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000"))
+		time.Sleep(5 * time.Second)
+		c.at = l.nodes[1]
+		started(c.client)
+		synctest.Wait()
+		l.Delays.Commit = time.Hour
+		l.nodes[1].Stop()
+		l.silent.Store(2)
+		c.at = l.nodes[0]
+		c.sendPulse()
+		time.Sleep(200 * time.Millisecond)
+		sender.raw(frame(sender.client, c.client, 0))
+		for b, _ := c.datagram(); b != nil; b, _ = c.datagram() {
+			if vl1.Packet(b).Source() == sender.ID.Address {
+				return
+			}
+		}
+		t.Error("the packet has not arrived")
+	})
 }
