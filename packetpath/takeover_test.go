@@ -1,10 +1,12 @@
 package packetpath_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -42,7 +44,12 @@ func TestClientWithoutARoundTripIsMadeToSendAHello(t *testing.T) {
 
 // A member that is cut off together with its devices cannot correct the log.
 func TestKeepalivesOverruleALogThatNamesASilentMember(t *testing.T) {
-	inSteeredLab(t, func(l *steeredLab) {
+	var isCutOff atomic.Bool
+	options := func(o *packetpath.Options) {
+		o.Silence = func(uint16) (time.Duration, bool) { return time.Minute, isCutOff.Load() }
+	}
+	inCluster(t, 2, options, func(l *lab) {
+		l.rescue(nil) // publishes a planet
 		c, sender := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000"))
 		time.Sleep(5 * time.Second)
 		c.at = l.nodes[1]
@@ -50,7 +57,8 @@ func TestKeepalivesOverruleALogThatNamesASilentMember(t *testing.T) {
 		synctest.Wait()
 		l.Delays.Commit = time.Hour
 		l.nodes[1].Stop()
-		l.silent.Store(2)
+		isCutOff.Store(true)
+		time.Sleep(2 * time.Second)
 		c.at = l.nodes[0]
 		c.sendPulse()
 		time.Sleep(200 * time.Millisecond)
