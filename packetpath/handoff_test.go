@@ -260,15 +260,47 @@ func TestHandoffPassesOnTheResetOfASweep(t *testing.T) {
 	})
 }
 
+func (l *steeredLab) publishOtherRoot(endpoint string) {
+	planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{
+		{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[1].V4}},
+		{Identity: devicetest.Identity(l.T, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort(endpoint)}},
+	}}
+	planet.Sign(l.PlanetKey)
+	l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+}
+
+// UDP may have come back just before the other root has died. The client may have lost any of its sockets meanwhile.
+func TestClientAtTheRelayOfADeadRootIsAskedOnAllItsFormerPaths(t *testing.T) {
+	for _, member := range []int{0, 1} { // the second one learns the paths from the first
+		inSteeredLab(t, func(l *steeredLab) {
+			l.publishOtherRoot("198.51.100.1:9993")
+			first := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:9993")}
+			second := &probedClient{client: first.from("192.0.2.7:40000")}
+			first.hello(nil)
+			second.hello(nil)
+			liveTogether(time.Second, first, second)
+			relayed := started(first.from("198.51.100.1:39001"))
+			relayed.at = l.nodes[member]
+			started(relayed.client).live(5 * time.Second)
+			l.nodes[member].Root.SweepForFailedRoot()
+			time.Sleep(5 * time.Second)
+			for _, socket := range []*probedClient{first, second} {
+				isAsked := false
+				for p, from := socket.word(); p != nil; p, from = socket.word() {
+					isAsked = isAsked || (p.Verb() == vl1.VerbWhois && from == l.nodes[member].V4)
+				}
+				if !isAsked {
+					t.Errorf("member %d has sent no request to %v", member+1, socket.addr)
+				}
+			}
+		})
+	}
+}
+
 // Only its member knows the direct path of a client that comes through the TCP relay of another root.
 func TestClientAtTheRelayOfAnotherRootStays(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {
-		planet := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 2000, UpdateKey: l.PlanetKey.Public(), Roots: []vl1.Root{
-			{Identity: l.Self.Identity, Endpoints: []netip.AddrPort{l.nodes[0].V4, l.nodes[1].V4}},
-			{Identity: devicetest.Identity(t, 3).Identity, Endpoints: []netip.AddrPort{netip.MustParseAddrPort("198.51.100.1:9993")}},
-		}}
-		planet.Sign(l.PlanetKey)
-		l.Apply(&fsm.PublishPlanet{World: planet.AppendBinary(nil)})
+		l.publishOtherRoot("198.51.100.1:9993")
 		direct := started(l.clientAt(0, 1, "192.0.2.7:40000"))
 		relayed := started(direct.from("198.51.100.1:39001"))
 		l.wanted.Store(2)

@@ -35,7 +35,7 @@ type partners struct {
 	limits   [reset.LimitCount]Bucket  // of the resets of this peer that others cause
 	nat      atomic.Pointer[natDevice] // nil: the predictor has not heard of the peer
 
-	beforeRelay atomic.Pointer[path] // its last direct path before it came through the TCP relay of another root, or nil
+	beforeRelay atomic.Pointer[[]origin] // its direct paths before it came through the TCP relay of another root, or nil
 
 	// echoLoss has the keepalives of the peer, and the ECHOs of the checks that it has passed. Only the maintenance loop uses it.
 	echoLoss loss.History

@@ -278,7 +278,7 @@ type LinkSender interface {
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	wanted     peer 5 | family: your peer has come here by itself; the answers are partners and direct
-//	direct     peer 5 | its endpoint before it came through the TCP relay of another root
+//	direct     peer 5 | its endpoints before it came through the TCP relay of another root
 //	upstream   see [Upstream.FromMember]
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
@@ -319,7 +319,7 @@ const (
 	kindStandbyEnded   byte = 26
 	kindBundle         byte = 27
 	kindPartnersWanted byte = 28
-	kindDirectPath     byte = 29
+	kindDirectPaths    byte = 29
 	kindSample         byte = 30
 )
 
@@ -444,8 +444,8 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 		w.mainPath(body)
 	case kindPartners:
 		w.partnersFromMember(body)
-	case kindDirectPath:
-		w.directPathFromMember(body)
+	case kindDirectPaths:
+		w.directPathsFromMember(body)
 	case kindSigns:
 		w.signsFromMember(member, body)
 	case kindSignsReceipt:
@@ -491,7 +491,7 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 	case kindPartnersWanted:
 		if s := w.root.sessions.get(f.peer); s != nil {
 			w.sendPartners(from, s)
-			w.sendDirectPath(from, s)
+			w.sendDirectPaths(from, s)
 		}
 	case kindKnock:
 		w.takeSign(reset.Sign{Device: f.peer, Reason: reset.PathBroken, IsIPv6: f.v6})

@@ -83,58 +83,84 @@ func (w *worker) noticeConnection(s *session, at, before *path) {
 	w.root.reportSign(reset.TCPChanged, s, at)
 }
 
-// noteRelayOfOtherRoot remembers the direct path of a client whose packets have begun to come from the TCP relay of another root.
+// noteRelayOfOtherRoot remembers the direct paths of a client whose packets have begun to come from the TCP relay of another root. The one
+// that relays used may lead to a socket that the client has lost in a restart.
 func (w *worker) noteRelayOfOtherRoot(s *session, at, before *path) {
-	if before != nil && !before.tcp && w.isAtOtherRoot(at) && !w.isAtOtherRoot(before) {
-		s.partnersOrNew().beforeRelay.Store(before)
-	}
-}
-
-// sendDirectPath passes that path on to a member to which the client has gone.
-func (w *worker) sendDirectPath(to table.MemberID, s *session) {
-	p := s.partners.Load()
-	if p == nil {
+	if before == nil || before.tcp || !w.isAtOtherRoot(at) || w.isAtOtherRoot(before) {
 		return
 	}
-	if direct := p.beforeRelay.Load(); direct != nil {
-		w.notify(to, kindDirectPath, vl1.AppendEndpoint(s.id.Address.Append(w.longMessage[:0]), direct.addr))
+	var direct []origin
+	s.mu.Lock()
+	for _, p := range s.paths {
+		if p.confirmed.Load() && !p.tcp && p.addr.Addr() == before.addr.Addr() {
+			direct = append(direct, p.origin)
+		}
 	}
+	s.mu.Unlock()
+	s.partnersOrNew().beforeRelay.Store(&direct)
 }
 
-// directPathFromMember handles that message. Most NATs show the same endpoint to all members.
-func (w *worker) directPathFromMember(b []byte) {
+// pathsBeforeRelay returns those paths. Do not change the slice.
+func (s *session) pathsBeforeRelay() []origin {
+	if p := s.partners.Load(); p != nil && p.beforeRelay.Load() != nil {
+		return *p.beforeRelay.Load()
+	}
+	return nil
+}
+
+// sendDirectPaths passes them on to a member to which the client has gone.
+func (w *worker) sendDirectPaths(to table.MemberID, s *session) {
+	paths := s.pathsBeforeRelay()
+	if len(paths) == 0 {
+		return
+	}
+	b := s.id.Address.Append(nil)
+	for _, direct := range paths {
+		b = vl1.AppendEndpoint(b, direct.addr)
+	}
+	w.notify(to, kindDirectPaths, b)
+}
+
+// directPathsFromMember handles that message. Most NATs show the same endpoint to all members.
+func (w *worker) directPathsFromMember(b []byte) {
 	if len(b) < vl1.AddressLen {
 		return
 	}
 	s := w.root.sessions.get(vl1.AddressFrom(b))
-	endpoint, _, err := vl1.DecodeEndpoint(b[vl1.AddressLen:])
-	if s == nil || err != nil {
-		return
+	var direct []origin
+	for b = b[vl1.AddressLen:]; len(b) > 0 && len(direct) < maxPaths; {
+		endpoint, size, err := vl1.DecodeEndpoint(b)
+		if err != nil {
+			return
+		}
+		if port, ok := w.root.portFor(endpoint); ok {
+			direct = append(direct, origin{addr: endpoint, port: port})
+		}
+		b = b[size:]
 	}
-	if port, ok := w.root.portFor(endpoint); ok {
-		s.partnersOrNew().beforeRelay.CompareAndSwap(nil, &path{origin: origin{addr: endpoint, port: port}})
+	if s != nil && len(direct) > 0 {
+		s.partnersOrNew().beforeRelay.CompareAndSwap(nil, &direct)
 	}
 }
 
-// askPastRelay sends a request to the former direct path of a client that no longer answers through the relay of another root. Its UDP
-// may work again. The client keeps that path open, because it sends each packet over UDP, too. But it does not notice that before it
+// askPastRelay sends a request to the former direct paths of a client that no longer answers through the relay of another root. Its UDP
+// may work again. The client keeps them open, because it sends each packet over UDP, too. But it does not notice that before it
 // receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
 // drop the ECHO that confirms the path.
 func (w *worker) askPastRelay(s *session, silent *path) {
-	p := s.partners.Load()
-	if p == nil || !w.isAtOtherRoot(silent) {
+	if !w.isAtOtherRoot(silent) {
 		return
 	}
-	if direct := p.beforeRelay.Load(); direct != nil {
-		w.seal(direct.origin, s, vl1.AppendWhois(w.packet(s.id.Address, vl1.VerbWhois), w.root.self.Address))
+	for _, direct := range s.pathsBeforeRelay() {
+		w.seal(direct, s, vl1.AppendWhois(w.packet(s.id.Address, vl1.VerbWhois), w.root.self.Address))
 	}
 }
 
 // keepsForRelay reports whether a client must stay at this member while it comes through the relay of another root. Its NAT may admit no
 // other member on its direct path, so none could reach it if that root failed after UDP has come back.
 func (w *worker) keepsForRelay(s *session, v6 bool) bool {
-	p, at := s.partners.Load(), s.family(v6).Load()
-	return p != nil && p.beforeRelay.Load() != nil && at != nil && w.isAtOtherRoot(at)
+	at := s.family(v6).Load()
+	return len(s.pathsBeforeRelay()) > 0 && at != nil && w.isAtOtherRoot(at)
 }
 
 // isAtOtherRoot reports whether a path leads to an IP address of another root of the planet.
