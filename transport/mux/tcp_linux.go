@@ -32,3 +32,12 @@ func freeBind(network, _ string, c syscall.RawConn) error {
 		}
 	})
 }
+
+// maxSegment is the TCP payload that fits into an IPv6 packet of 1,280 bytes. With larger segments, a connection hangs on a narrow path
+// that drops ICMP errors. The handshake announces the limit, so it holds in both directions if one side sets it.
+const maxSegment = 1280 - 40 - 20
+
+// limitSegments sets [maxSegment]. A socket that refuses the option still works on most paths.
+func limitSegments(_, _ string, c syscall.RawConn) error {
+	return c.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG, maxSegment) })
+}

@@ -2,6 +2,7 @@ package udp
 
 import (
 	"bytes"
+	"errors"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -9,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/scripts/testenv"
 )
@@ -80,10 +83,74 @@ func cutInside(t *testing.T) {
 			t.Fatalf("message %d: %d read, %v, %d bytes of message %d, want %d", i, n, err, in[0].N, in[0].Buf[0], batch[i].N)
 		}
 	}
-	if s := from.Stats(); s.Cut != 5 || s.Rejected != 0 {
-		t.Errorf("%+v: want 5 cut", s)
+	if s := from.Stats(); s.Rejected != 0 {
+		t.Errorf("%+v: want none rejected", s)
 	}
 	wholeInside(t)
+	flagsInside(t, open(), to.LocalAddr())
+}
+
+// flagsInside reads the IPv4 headers of what sockets send. Only a message that must stay whole may forbid routers to fragment it.
+func flagsInside(t *testing.T, c *conn, to netip.AddrPort) {
+	raw, err := unix.Socket(unix.AF_INET, unix.SOCK_RAW, unix.IPPROTO_UDP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(raw)
+	if err := unix.SetsockoptTimeval(raw, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 10}); err != nil {
+		t.Fatal(err)
+	}
+	want := func(what string, forbids bool) {
+		t.Helper()
+		header := make([]byte, 20)
+		_, err := unix.Read(raw, header)
+		for errors.Is(err, unix.EINTR) {
+			_, err = unix.Read(raw, header)
+		}
+		if got := header[6]&0x40 != 0; err != nil || got != forbids {
+			t.Errorf("%s: forbids fragments: %t, error %v", what, got, err)
+		}
+	}
+	send := func(from Conn, batch ...Message) {
+		t.Helper()
+		if n, err := from.NewSender(len(batch)).Write(batch); n != len(batch) || err != nil {
+			t.Fatalf("Write: %d, %v", n, err)
+		}
+	}
+	plain, probe := Message{Buf: make([]byte, 100), N: 100, Addr: to}, Message{Buf: make([]byte, 100), N: 100, Addr: to, Whole: true}
+	send(c, plain, probe, plain)
+	want("before a probe", false)
+	want("a probe", true)
+	want("after a probe", false)
+	send(c, plain, plain)
+	want("a run", false)
+	for err := error(nil); err == nil; { // the kernel may have split the run
+		_, _, err = unix.Recvfrom(raw, make([]byte, 20), unix.MSG_DONTWAIT)
+	}
+
+	inherited, err := Duplicate(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(inherited)
+	allowFragments(inherited, false) // as an earlier release leaves it
+	adopted, err := Adopt(inherited, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer adopted.Close()
+	send(adopted, plain)
+	want("an adopted socket", false)
+
+	dialed, err := Dial(to)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dialed.Close()
+	if _, err := dialed.Write(plain.Buf); err != nil {
+		t.Fatal(err)
+	}
+	want("a dialed socket", false)
 }
 
 // wholeInside sends messages that must not be fragmented. Only those that do not fit are rejected.

@@ -195,7 +195,7 @@ func (h *header) messages() int { return int(h.hdr.Iovlen) }
 // transmit passes headers to the kernel.
 func (s *sender) transmit(fd uintptr, hs []header) {
 	for i, again := 0, -1; i < len(hs); {
-		got, errno := s.call(fd, hs[i:])
+		got, errno := s.callNext(fd, hs[i:])
 		messages := hs[i].messages()
 		switch {
 		case errno == 0:
@@ -229,17 +229,30 @@ func (s *sender) transmit(fd uintptr, hs []header) {
 	}
 }
 
-// sendFragmented sends an IPv4 datagram that is larger than its path allows, in fragments.
-//
-// The kernel could do that by itself, but then it gives every datagram an ID, which takes 7 % of its time. So the socket is set
-// to refuse large datagrams. They are rare, because clients keep their packets small.
+// callNext makes one system call for the first headers. IPv4 can forbid fragments only for a whole socket, so a message that must not be
+// fragmented gets a call of its own.
+func (s *sender) callNext(fd uintptr, hs []header) (int, unix.Errno) {
+	n := 0
+	for n < len(hs) && (!s.c.v4 || hs[n].hdr.Flags != whole) {
+		n++
+	}
+	if n > 0 {
+		return s.call(fd, hs[:n])
+	}
+	s.c.fragmenting.Lock()
+	defer s.c.fragmenting.Unlock()
+	allowFragments(int(fd), false)
+	defer allowFragments(int(fd), true)
+	return s.call(fd, hs[:1])
+}
+
+// sendFragmented repeats an IPv4 datagram that the kernel has refused because the socket forbade fragments. Another goroutine does that
+// for a moment in callNext. An earlier release that shares the socket during a handover does it for good.
 func (s *sender) sendFragmented(fd uintptr, h []header) {
 	s.c.fragmenting.Lock()
 	defer s.c.fragmenting.Unlock()
 	allowFragments(int(fd), true)
-	_, errno := s.call(fd, h)
-	allowFragments(int(fd), false)
-	switch errno {
+	switch _, errno := s.call(fd, h); errno {
 	case 0:
 		s.c.cut.Add(1)
 		s.countSent(1)
@@ -250,11 +263,12 @@ func (s *sender) sendFragmented(fd uintptr, h []header) {
 	}
 }
 
-// allowFragments sets whether the kernel may fragment datagrams of an IPv4 socket. Kernels without the option always do.
+// allowFragments sets whether the kernel and routers may fragment the datagrams of an IPv4 socket. The kernel's default lets only the
+// kernel do it. That depends on ICMP errors, which many paths drop.
 func allowFragments(fd int, may bool) {
 	how := unix.IP_PMTUDISC_DO
 	if may {
-		how = unix.IP_PMTUDISC_WANT
+		how = unix.IP_PMTUDISC_DONT
 	}
 	_ = unix.SetsockoptInt(fd, unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, how)
 }

@@ -13,6 +13,7 @@
 //   - A Conn or Sender allocates nothing once it has seen its largest batch.
 //   - IPv4 addresses are never 4-in-6, IPv6 addresses have no zone. A socket has one family; IPv6 sockets are V6ONLY.
 //   - An error that concerns one datagram, such as an ICMP message, is counted in [Stats] and does not stop the others.
+//   - Routers may fragment IPv4 datagrams, except for a [Message.Whole].
 //   - Write never waits. Datagrams that do not fit the send buffer are dropped and counted.
 //   - Only [Conn.Close] and StopReading end a reader, with [net.ErrClosed].
 //
@@ -116,7 +117,7 @@ type Stats struct {
 	SendFull               uint64 // messages dropped because the send buffer was full
 	Segmented              uint64 // messages sent in runs
 	Coalesced              uint64 // datagrams received in runs
-	Cut                    uint64 // IPv4 messages larger than their path allows, sent in fragments; Linux only
+	Cut                    uint64 // IPv4 messages that the kernel refused as too large, and then sent in fragments; Linux only
 	BatchWaits             uint64 // times that Read slept to collect datagrams, see [Options.BatchWait]
 	CanSegment             bool   // the kernel accepts runs, as far as known
 	CanCoalesce            bool   // the kernel supports UDP_GRO, and it is enabled

@@ -1,6 +1,7 @@
 package udp
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -41,7 +42,7 @@ type conn struct {
 
 	segment     atomic.Bool   // the kernel takes runs, see sender
 	refused     atomic.Uint32 // consecutive refused runs whose messages were accepted one by one
-	fragmenting sync.Mutex    // held while the kernel may fragment datagrams, see sender.sendFragmented
+	fragmenting sync.Mutex    // held while the socket forbids fragments, see sender.callNext
 
 	// Counters. Written by any goroutine, read by Stats.
 	overflowed, truncated, recvErrors, rejected, sendFull, segmented, coalesced, cut, batchWaits atomic.Uint64
@@ -55,6 +56,17 @@ func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 		return nil, ListenError(addr, err)
 	}
 	return c, nil
+}
+
+// Dial returns a connected socket of the standard library. Routers may fragment its IPv4 datagrams, like those of [Listen] and of clients.
+func Dial(to netip.AddrPort) (net.Conn, error) {
+	d := net.Dialer{Control: func(network, _ string, c syscall.RawConn) error {
+		if network != "udp4" {
+			return nil
+		}
+		return c.Control(func(fd uintptr) { allowFragments(int(fd), true) })
+	}}
+	return d.DialContext(context.Background(), "udp", to.String())
 }
 
 // open creates, configures and binds the socket. The buffers are set before bind, so that no datagram arrives earlier.
@@ -132,9 +144,6 @@ func (c *conn) setOptions(fd int, o Options) error {
 			return os.NewSyscallError("setsockopt", err)
 		}
 	}
-	if c.v4 {
-		allowFragments(fd, false)
-	}
 	c.coalesce = o.Coalesce && unix.SetsockoptInt(fd, unix.SOL_UDP, unix.UDP_GRO, 1) == nil // since Linux 5.0
 	c.setSending(fd, o)
 	return nil
@@ -142,6 +151,9 @@ func (c *conn) setOptions(fd int, o Options) error {
 
 // setSending sets what does not change how datagrams are read.
 func (c *conn) setSending(fd int, o Options) {
+	if c.v4 {
+		allowFragments(fd, true)
+	}
 	_, err := unix.GetsockoptInt(fd, unix.SOL_UDP, unix.UDP_SEGMENT) // since Linux 4.18
 	c.segment.Store(err == nil && !o.Alone)
 	c.recvBuffer = setBuffer(fd, o.RecvBuffer, unix.SO_RCVBUFFORCE, unix.SO_RCVBUF)

@@ -30,6 +30,11 @@ type conn struct {
 	truncated, recvErrors, rejects atomic.Uint64
 }
 
+// Dial returns a connected socket of the standard library.
+func Dial(to netip.AddrPort) (net.Conn, error) {
+	return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
+}
+
 // Listen opens a UDP socket on addr. Port 0 lets the system choose.
 func Listen(addr netip.AddrPort, o Options) (Conn, error) {
 	addr = plainAddr(addr)

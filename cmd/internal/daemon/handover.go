@@ -16,6 +16,7 @@ import (
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/packetpath/tcprelay"
+	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -116,7 +117,9 @@ func shareSockets(p *cluster.Platform, sockets *handover.Sockets) {
 	}
 	p.ListenAdmin = func(path string) (net.Listener, error) { return sockets.Unix(path, plain.ListenAdmin) }
 	p.ListenTCP = func(ctx context.Context, address string) (net.Listener, error) {
-		return sockets.Listener("tcp "+address, func() (net.Listener, error) { return plain.ListenTCP(ctx, address) })
+		l, err := sockets.Listener("tcp "+address, func() (net.Listener, error) { return plain.ListenTCP(ctx, address) })
+		mux.AdoptListener(l)
+		return l, err
 	}
 }
 

@@ -168,7 +168,7 @@ func memberMetrics() metrics {
 		{"socket_truncated_packets_total", counter, "Oversized datagrams, dropped.", func(s *packetpath.SocketStats) float64 { return float64(s.Truncated) }},
 		{"socket_send_full_packets_total", counter, "Datagrams dropped because the send buffer was full.", func(s *packetpath.SocketStats) float64 { return float64(s.SendFull) }},
 		{"socket_rejected_packets_total", counter, "Datagrams that the kernel rejected.", func(s *packetpath.SocketStats) float64 { return float64(s.Rejected) }},
-		{"socket_cut_packets_total", counter, "IPv4 datagrams sent in fragments because they exceed the path MTU.", func(s *packetpath.SocketStats) float64 { return float64(s.Cut) }},
+		{"socket_cut_packets_total", counter, "IPv4 datagrams that the kernel first refused as too large. It fragments others without a count.", func(s *packetpath.SocketStats) float64 { return float64(s.Cut) }},
 		{"socket_segmented_packets_total", counter, "Datagrams sent with segmentation offload (GSO).", func(s *packetpath.SocketStats) float64 { return float64(s.Segmented) }},
 		{"socket_coalesced_packets_total", counter, "Datagrams received with receive offload (GRO).", func(s *packetpath.SocketStats) float64 { return float64(s.Coalesced) }},
 		{"socket_batch_waits_total", counter, "Times that a reader waited for more packets: see udp.batch_wait.", func(s *packetpath.SocketStats) float64 { return float64(s.BatchWaits) }},

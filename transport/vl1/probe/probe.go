@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -47,9 +48,7 @@ type Prober struct {
 // New returns a prober. dial opens a UDP socket connected to an endpoint; nil uses a normal socket.
 func New(dial func(to netip.AddrPort) (net.Conn, error)) *Prober {
 	if dial == nil {
-		dial = func(to netip.AddrPort) (net.Conn, error) {
-			return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
-		}
+		dial = udp.Dial
 	}
 	return &Prober{dial: dial}
 }
