@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/udp"
@@ -39,15 +37,6 @@ type Usage struct {
 	Resident uint64 // bytes of memory now; 0: the system does not report it
 }
 
-// availableMemory returns the memory of the machine, or the limit of the process's cgroup if that is lower. It is 0 if both are unknown.
-func availableMemory() uint64 {
-	machine, _ := memlimit.FromSystem() // 0 after an error
-	if limit, err := memlimit.FromCgroup(); err == nil && (machine == 0 || limit < machine) {
-		return limit
-	}
-	return machine
-}
-
 // ThisMachine returns the machine that the process runs on.
 func ThisMachine() *Platform {
 	return &Platform{
@@ -56,10 +45,7 @@ func ThisMachine() *Platform {
 			o.FreeBind = true // at boot, some addresses come later than rootd
 			return udp.Listen(addr, o)
 		},
-		DialUDP: func(to netip.AddrPort) (net.Conn, error) {
-			return net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
-		},
-		ListenTCP: mux.ListenTCP, DialTCP: mux.DialTCP, ListenAdmin: admin.Listen,
+		DialUDP: udp.Dial, ListenTCP: mux.ListenTCP, DialTCP: mux.DialTCP, ListenAdmin: admin.Listen,
 		Usage: func() Usage { return Usage{cpuTime(), residentBytes()} },
 		Reload: func() (<-chan os.Signal, func()) {
 			c := make(chan os.Signal, 1)
