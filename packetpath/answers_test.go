@@ -50,7 +50,7 @@ func TestWhois(t *testing.T) {
 		if n := l.count(packetpath.WhoisAnswered) - before; n != 8 {
 			t.Errorf("%d of %d addresses of one request answered, want 8", n, len(many))
 		}
-		for range 20 {
+		for range packetpath.DefaultLimits().WhoisBurst / 8 {
 			c.send(vl1.AppendWhois(c.Packet(vl1.VerbWhois), many[:8]...))
 		}
 		if n := l.count(packetpath.WhoisLimited); n == 0 {

@@ -237,7 +237,9 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 			return
 		}
 	}
-	if !c.rate.Take(w.now, 1, configRate, configBurst) {
+	// Clients send multicast requests to their controller, too. Those have their own limits, and must not displace other requests.
+	isMulticast := p.Verb() == vl1.VerbMulticastGather || p.Verb() == vl1.VerbMulticastLike
+	if !isMulticast && !c.rate.Take(w.now, 1, configRate, configBurst) {
 		w.inc(ConfigLimited)
 		w.limitedAt(LimitConfigRequests, from)
 		return

@@ -36,6 +36,7 @@ const (
 	LimitTCPQueue
 	LimitPageConnections
 	LimitPageRequests
+	LimitSubscriptions
 	limitCount
 )
 

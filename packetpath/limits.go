@@ -39,14 +39,15 @@ type Limits struct {
 	MaxSessions          int
 }
 
-// DefaultLimits are high enough for honest clients, even if many share one address.
+// DefaultLimits are high enough for honest clients, even if many share one address. A device that scans its network sends two GATHERs for
+// each ARP request. It then needs a WHOIS and an introduction for each device that it has found.
 func DefaultLimits() Limits {
 	return Limits{
 		NewcomerRate: 10, NewcomerBurst: 100, RekeyRate: 500, RekeyBurst: 5000,
 		ValidationWorkers: 1, ValidationQueue: 1024,
-		HelloRate: 10, HelloBurst: 20, WhoisRate: 20, WhoisBurst: 50, EchoRate: 6, EchoBurst: 12,
-		GatherRate: 10, GatherBurst: 50, GatherMax: 64, PlanetInterval: 10 * time.Second,
-		RelayFrom: 64 << 20, RelayTo: 64 << 20, IntroductionInterval: 30 * time.Second, IntroductionRate: 20, IntroductionBurst: 200,
+		HelloRate: 10, HelloBurst: 20, WhoisRate: 1000, WhoisBurst: 5000, EchoRate: 6, EchoBurst: 12,
+		GatherRate: 2000, GatherBurst: 10_000, GatherMax: 255, PlanetInterval: 10 * time.Second,
+		RelayFrom: 64 << 20, RelayTo: 64 << 20, IntroductionInterval: 30 * time.Second, IntroductionRate: 200, IntroductionBurst: 5000,
 		MaxSessions: 1_000_000,
 	}
 }

@@ -32,7 +32,7 @@ func (w *worker) like(peer vl1.Address, p vl1.Packet) {
 			w.inc(Likes)
 		} else {
 			w.inc(LikesRefused)
-			w.limitedPeer(LimitGroups, peer)
+			w.limitedPeer(w.root.groups.limitFor(peer), peer)
 		}
 	}
 }
@@ -319,6 +319,17 @@ func (t *GroupTable) admit(limits GroupLimits, s *groupShard, peer vl1.Address, 
 	}
 	c.groups[peer]++
 	return true
+}
+
+// limitFor returns the limit that has refused a subscription of a peer: its own, or one that it shares with others.
+func (t *GroupTable) limitFor(peer vl1.Address) Limit {
+	c := t.count(peer)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if int(c.groups[peer]) >= t.limits.PerPeer {
+		return LimitGroups
+	}
+	return LimitSubscriptions
 }
 
 // Gather picks up to limit members of g at random, excluding the asker. rnd seeds the choice; every set of that size is equally likely.

@@ -154,8 +154,8 @@ type LimitsConfig struct {
 	ValidationQueue   int           `key:"validation_queue" default:"1024" limits:"1..1048576" help:"Identities that wait for validation. Others are dropped."`
 	HelloRate         float64       `key:"hello_rate" default:"10" limits:"0.1..1000000" help:"HELLOs per second."`
 	HelloBurst        int           `key:"hello_burst" default:"20" limits:"1..1000000" help:"Burst."`
-	WhoisRate         float64       `key:"whois_rate" default:"20" limits:"0.1..1000000" help:"Addresses in WHOIS requests per second."`
-	WhoisBurst        int           `key:"whois_burst" default:"50" limits:"1..1000000" help:"Burst."`
+	WhoisRate         float64       `key:"whois_rate" default:"1000" limits:"0.1..1000000" help:"Addresses in WHOIS requests per second."`
+	WhoisBurst        int           `key:"whois_burst" default:"5000" limits:"1..1000000" help:"Burst."`
 	EchoRate          float64       `key:"echo_rate" default:"6" limits:"0.1..1000000" help:"ECHOs per second."`
 	EchoBurst         int           `key:"echo_burst" default:"12" limits:"1..1000000" help:"Burst."`
 	PlanetInterval    time.Duration `key:"planet_interval" default:"10s" limits:"1s..1h" help:"Shortest time between two planets for one device."`
@@ -166,8 +166,8 @@ type RelayConfig struct {
 	SourceRate           config.Bytes  `key:"source_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second from one device. 0: no limit."`
 	DestinationRate      config.Bytes  `key:"destination_rate" default:"64MiB" limits:"16KiB..1024GiB or 0" help:"Bytes per second to one device. 0: no limit."`
 	IntroductionInterval time.Duration `key:"introduction_interval" default:"30s" limits:"1s..1h or 0s" help:"Time between two RENDEZVOUS for the same devices, unless their paths change or ports are predicted. 0s: never send one."`
-	IntroductionRate     float64       `key:"introduction_rate" default:"20" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
-	IntroductionBurst    int           `key:"introduction_burst" default:"200" limits:"1..1000000" help:"Burst."`
+	IntroductionRate     float64       `key:"introduction_rate" default:"200" limits:"0.01..1000000" help:"RENDEZVOUS per second and sender."`
+	IntroductionBurst    int           `key:"introduction_burst" default:"5000" limits:"1..1000000" help:"Burst."`
 	PredictionPorts      string        `key:"prediction_ports" default:"9950-9981" help:"UDP ports that measure NATs, so that more devices get a direct path; \"off\" for none. Closed or taken ports do no harm."`
 	Express              string        `key:"express" default:"off" limits:"auto|native|off" help:"auto: relay in the network driver, see rootctl help relays. native: never in generic mode; the other end of a veth then needs GRO."`
 }
@@ -175,9 +175,9 @@ type RelayConfig struct {
 // MulticastConfig limits the state of multicast groups.
 type MulticastConfig struct {
 	GroupsPerPeer int     `key:"groups_per_peer" default:"1024" limits:"1..1048576" help:"Groups that one device may subscribe to."`
-	GatherMax     int     `key:"gather_max" default:"64" limits:"1..255" help:"Addresses in one answer to a GATHER."`
-	GatherRate    float64 `key:"gather_rate" default:"10" limits:"0.1..1000000" help:"GATHERs per second and device."`
-	GatherBurst   int     `key:"gather_burst" default:"50" limits:"1..1000000" help:"Burst."`
+	GatherMax     int     `key:"gather_max" default:"255" limits:"1..255" help:"Addresses in one answer to a GATHER."`
+	GatherRate    float64 `key:"gather_rate" default:"2000" limits:"0.1..1000000" help:"GATHERs per second and device."`
+	GatherBurst   int     `key:"gather_burst" default:"10000" limits:"1..1000000" help:"Burst."`
 }
 
 // BackupConfig configures automatic backups. All members need the same values, because the leader makes the backups.

@@ -28,6 +28,8 @@ const (
 func describeLimit(limit packetpath.Limit) limitText {
 	const fixed = "this limit has no setting"
 	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a member, or raise peers.max_sessions"
+	const scanHint = "the device scans a network, or contacts thousands of devices; if that is intended, raise "
+	const subscriptionsHint = "the table of all devices is full; close the root with rootctl access, or add memory or a member"
 	return map[packetpath.Limit]limitText{
 		packetpath.LimitNewIdentities:   {"too many new devices from", "raise limits.new_identity_rate and limits.new_identity_burst", false},
 		packetpath.LimitValidationQueue: {"too many new devices wait for validation, among them from", "raise limits.validation_workers or limits.validation_queue", false},
@@ -36,12 +38,13 @@ func describeLimit(limit packetpath.Limit) limitText {
 		packetpath.LimitSessions:        {"no room for the sessions of devices from", sessionsHint, false},
 		packetpath.LimitFragments:       {"too many fragments for the root from", fixed, true},
 		packetpath.LimitHellos:          {"too many HELLOs from", "raise limits.hello_rate", true},
-		packetpath.LimitWhois:           {"too many WHOIS requests from", "raise limits.whois_rate", true},
+		packetpath.LimitWhois:           {"too many WHOIS requests from", scanHint + "limits.whois_rate", true},
 		packetpath.LimitEchoes:          {"too many ECHOs from", "raise limits.echo_rate", true},
-		packetpath.LimitGathers:         {"too many multicast lookups from", "raise multicast.gather_rate", true},
+		packetpath.LimitGathers:         {"too many multicast lookups from", scanHint + "multicast.gather_rate", true},
 		packetpath.LimitGroups:          {"too many multicast groups of", "raise multicast.groups_per_peer", false},
+		packetpath.LimitSubscriptions:   {"no room for the multicast groups of", subscriptionsHint, false},
 		packetpath.LimitConfigRequests:  {"too many requests for network configurations from", fixed, true},
-		packetpath.LimitIntroductions:   {"too many RENDEZVOUS for", "raise relay.introduction_rate", true},
+		packetpath.LimitIntroductions:   {"too many RENDEZVOUS for", scanHint + "relay.introduction_rate", true},
 		packetpath.LimitRelayFrom:       {"too much relayed traffic from", "raise relay.source_rate", true},
 		packetpath.LimitRelayTo:         {"too much relayed traffic to", "raise relay.destination_rate, or guest_relay_rate for a device without a network", true},
 		packetpath.LimitTCPClients:      {"too many TCP connections of devices from", "raise tcp.connections", false},

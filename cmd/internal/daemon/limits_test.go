@@ -15,7 +15,7 @@ func TestEachLimitNamesASettingThatExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for limit := packetpath.LimitNewIdentities; limit <= packetpath.LimitPageRequests; limit++ {
+	for limit := packetpath.LimitNewIdentities; limit <= packetpath.LimitSubscriptions; limit++ {
 		text := describeLimit(limit)
 		if text.what == "" || text.hint == "" {
 			t.Errorf("limit %d has no text", limit)
