@@ -13,13 +13,14 @@
 //	reasons.go       why devices get a push, and the priority and the retries of each reason
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
 //	shutout.go       lists the devices whose certificates must be revoked
-//	revoke.go        sends and repeats revocations
+//	revoke.go        sends and repeats revocations; revoke_order.go decides which go first
 //	reroute.go       makes a running device take another gateway for a route; route_history.go is for one whose routes are unknown
 //	next_hops.go     gives a device virtual next hops; hop_users.go logs which devices have them, hop_config.go adds what they need
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       the devices that ask this member; presence.go collects those of all members
 //	clones.go        finds two machines with one identity
+//	unconfigured.go  finds devices that their configuration does not reach
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
 //	identities.go    opens controller identities other than the root's
 //	why.go           why a device does not reach another; why_observe.go asks the members, why_probe.go the devices
@@ -114,6 +115,7 @@ type Controller struct {
 
 	devices  deviceTable
 	clones   cloneTable
+	stuck    sync.Map // deviceKey to *device: see [Controller.noteHeld]
 	probes   probeTable
 	counters counters
 }
@@ -267,6 +269,7 @@ func (w *worker) answer(
 	config := w.configure(n, to, seen, q.Time, signer)
 	vl2.AnswerChunks(w.space.chunk, n.ID, update, config, signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
+	w.noteHeld(key, seen, q.Time)
 	w.noteHopUser(key, &plan, to.routes)
 	w.announceHops(ctx, key, &plan)
 	if to.routes.interim { // devices confirm only pushes

@@ -38,6 +38,7 @@ type device struct {
 	membership   atomic.Int64                 // issue time of its latest certificate of membership, ms
 	certificates atomic.Pointer[certificates] // nil: none
 	answered     atomic.Pointer[answered]     // its last request that named a configuration; nil: none
+	repeated     repeatedRequests
 
 	routes       atomic.Pointer[routeState] // nil: unknown
 	unknownSince atomic.Int64               // ms, in steady time: since when this member has had it without knowing its routes; 0: not noted
@@ -71,6 +72,7 @@ func (d *device) noteOrigin(from netip.Addr, system string) {
 // observation returns the last request of a device, in steady time.
 func (d *device) observation() netadmin.Observation {
 	o := netadmin.Observation{Asked: d.asked.Load(), Version: d.version.Load()}
+	o.Unconfigured = d.repeated.areUnanswered(o.Asked)
 	if origin := d.origin.Load(); origin != nil {
 		o.From, o.System = origin.from, origin.system
 	}

@@ -32,6 +32,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	f.gateways = c.health.Of(state)
 	c.history.advance(routeBasis{f.old, f.gateways})
 	f.shutOut.load(state)
+	f.shutOut.rank(f.ranker(state))
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
 	c.started.Store(true)
@@ -58,6 +59,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 				cleaned = now
 				f.shutOut.expire(state)
 				c.history.expire(c.steady())
+				c.unconfiguredDevices() // the table must shrink also if nobody asks for problems
 				c.counters.online.Store(int64(c.devices.expire(c.steady())))
 			}
 			if f.mayRest() {

@@ -37,7 +37,7 @@ type presence struct {
 }
 
 func (p *presence) handleCalls(calls *cluster.Calls) {
-	for _, format := range []seenFormat{briefSeen, detailedSeen} {
+	for _, format := range []seenFormat{briefSeen, detailedSeen, flaggedSeen} {
 		format.call.Handle(calls, func(_ context.Context, _ pki.Peer, question string) ([]byte, error) {
 			return p.seenHere(question, format)
 		})
@@ -122,10 +122,7 @@ func (p *presence) seenBy(
 	var missing atomic.Bool
 	dateOffset := p.view.State().Offsets.Date
 	var mu sync.Mutex // guards all
-	format := detailedSeen
-	if p.view.State().Feature() < network.InventoryLevel {
-		format = briefSeen
-	}
+	format := seenFormatAt(p.view.State().Feature())
 	add := func(member string, b []byte) {
 		mu.Lock()
 		defer mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/cluster"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -20,8 +21,9 @@ import (
 //	8   time of the last request, in ms of steady time
 //	8   version
 //	2   round trip in ms
-//	16  public IP address; zeros: unknown. Only the detailed format has this field and the next.
+//	16  public IP address; zeros: unknown. The brief format ends before this field.
 //	32  system, filled up with zeros
+//	1   1: the device does not get its configuration. Only the flagged format has this field.
 type seenFormat struct {
 	call cluster.Call[string, []byte]
 	size int // for each device
@@ -32,7 +34,21 @@ const briefSeenSize = vl1.AddressLen + 18
 var (
 	briefSeen    = seenFormat{"devices/1", briefSeenSize}
 	detailedSeen = seenFormat{"devices/2", briefSeenSize + 16 + maxSystem} // from feature level 6 on
+	flaggedSeen  = seenFormat{"devices/3", detailedSeen.size + 1}
 )
+
+// flaggedSeenLevel is the first feature level at which all members answer in that format.
+const flaggedSeenLevel = 7
+
+func seenFormatAt(level uint16) seenFormat {
+	switch {
+	case level >= flaggedSeenLevel:
+		return flaggedSeen
+	case level >= network.InventoryLevel:
+		return detailedSeen
+	}
+	return briefSeen
+}
 
 // most returns how many devices fit into an answer of 1 MiB.
 func (f seenFormat) most() int { return 1 << 20 / f.size }
@@ -49,7 +65,14 @@ func (f seenFormat) append(b []byte, a vl1.Address, s netadmin.Observation) []by
 	}
 	from, system := s.From.As16(), [maxSystem]byte{}
 	copy(system[:], s.System)
-	return append(append(b, from[:]...), system[:]...)
+	b = append(append(b, from[:]...), system[:]...)
+	switch {
+	case f == detailedSeen:
+		return b
+	case s.Unconfigured:
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 func (f seenFormat) decode(answer []byte) iter.Seq2[vl1.Address, netadmin.Observation] {
@@ -61,7 +84,8 @@ func (f seenFormat) decode(answer []byte) iter.Seq2[vl1.Address, netadmin.Observ
 				if from := netip.AddrFrom16([16]byte(details)); !from.IsUnspecified() {
 					s.From = from.Unmap()
 				}
-				s.System = string(bytes.TrimRight(details[16:], "\x00"))
+				s.System = string(bytes.TrimRight(details[16:16+maxSystem], "\x00"))
+				s.Unconfigured = f == flaggedSeen && details[16+maxSystem] == 1
 			}
 			if !yield(vl1.AddressFrom(b), s) {
 				return

@@ -21,10 +21,17 @@ const (
 	revokeEvery = 1200
 	// maxRevocations fit into one packet.
 	maxRevocations = 60
+	// bulkRevocations go into each further packet of a large change: see [revocations.roundSize].
+	bulkRevocations = 20
 	// routineReminders fit into one datagram. If a network has more, they take turns.
 	routineReminders = 9
 	// maxQueued limits the revocations that wait for one device.
 	maxQueued = 10 * maxRevocations
+
+	// spreadRate is how many revocations a second devices may pass on, after a burst of [fewDevices].
+	spreadRate = 0.1
+	// bulkLasts is how long, in ms, devices remember the revoked devices of a large change that they have never met.
+	bulkLasts = 60_000
 )
 
 // repeatPauses are the pauses, in ms, before the repetitions of a packet. The second one leaves room for the credentials of services.
@@ -50,6 +57,8 @@ type outbox struct {
 	urgent  bool                       // the device may have restarted, so the next packet does not wait for services
 	again   []*revocation              // one packet to repeat
 	repeats int                        // how often it was repeated
+	top     rank                       // of the queue, at the last packet
+	carried int                        // how many packets of that rank have repeated the higher ones
 }
 
 func (b *outbox) empty() bool { return len(b.queued) == 0 && len(b.again) == 0 }
@@ -77,15 +86,40 @@ func (b *outbox) next() (packet []*revocation, since int64) {
 		return packet, 0
 	}
 	since, b.urgent = b.since, false
+	sortByRank(b.queued)
+	b.carryRepetitions()
 	packet, b.queued = takePacket(b.queued)
 	if b.lacking {
-		b.again, _ = takePacket(append(b.again, packet...))
-		b.repeats = 0
+		b.planRepetition(packet)
 	}
 	if len(b.queued) == 0 {
 		b.since, b.lacking = 0, false
 	}
 	return packet, since
+}
+
+// planRepetition adds a packet to the revocations that are repeated. Those of a large change replace its earlier ones.
+func (b *outbox) planRepetition(packet []*revocation) {
+	isReplaced := func(r *revocation) bool {
+		return r.rank != rankSingle && len(packet) > 0 && r.rank <= packet[len(packet)-1].rank
+	}
+	b.again = append(slices.DeleteFunc(b.again, isReplaced), packet...)
+	sortByRank(b.again)
+	b.again, _ = takePacket(b.again)
+	sortByRank(b.again)
+	b.repeats = 0
+}
+
+// carryRepetitions queues the repetitions that outrank the sorted queue. Otherwise they would wait for the end of a large change.
+func (b *outbox) carryRepetitions() {
+	top := b.queued[len(b.queued)-1].rank
+	if top != b.top {
+		b.top, b.carried = top, 0
+	}
+	if b.carried < len(repeatPauses) {
+		b.queued = append(b.queued, b.again[firstAbove(b.again, top):]...)
+		b.carried++
+	}
 }
 
 // remind makes the follower repeat revocations to a device. Call it before the device gets its next configuration.
@@ -107,17 +141,48 @@ func (c *Controller) passReminder(r reminder) {
 	}
 }
 
-// nextRound returns as many unsent revocations as fit into a packet, or none if the last round was a moment ago. The latest go first, so
-// that a single device is shut out at once, also while thousands wait.
+// nextRound returns the unsent revocations for one packet, all of the highest rank. It returns none if the last round of that rank was
+// a moment ago. So a single device is shut out at once, also while thousands wait.
 func (l *revocations) nextRound(nowMS int64) (round []*revocation) {
-	if nowMS >= l.sentMS && nowMS-l.sentMS < revokeEvery {
+	l.tidy()
+	isEarly := func(k rank) bool { return nowMS >= l.sentMS[k] && nowMS-l.sentMS[k] < revokeEvery }
+	end := len(l.unsent)
+	if isEarly(rankSingle) { // they must not delay the running devices of a large change
+		end = firstAbove(l.unsent, rankOnline)
+	}
+	if end == 0 || isEarly(l.unsent[end-1].rank) {
 		return nil
 	}
-	if round, l.unsent = takePacket(l.unsent); len(round) > 0 {
-		l.sentMS = nowMS
-	}
+	top := l.unsent[end-1].rank
+	first := max(firstAbove(l.unsent, top-1), end-l.roundSize(top, nowMS))
+	round, _ = takePacket(l.unsent[first:end])
+	l.unsent, l.sentMS[top] = slices.Delete(l.unsent, first, end), nowMS
+	l.noteRound(nowMS, round)
 	return round
 }
+
+// roundSize returns how many revocations of a rank a round may have. A client forwards no packets while it checks their signatures, and
+// a slow one needs most of a second for a full packet.
+func (l *revocations) roundSize(k rank, nowMS int64) int {
+	switch {
+	case k == rankOffline:
+		return routineReminders
+	case k == rankOnline && nowMS < l.bulkUntilMS:
+		return bulkRevocations
+	}
+	return maxRevocations
+}
+
+// noteRound detects bulk work. A client passes a revocation on to all devices that it has heard of, including those that were revoked
+// before, and looks each of them up. So n revocations would cost each device n² packets.
+func (l *revocations) noteRound(nowMS int64, round []*revocation) {
+	if round[0].rank != rankSingle || !l.spread.Take(nowMS, len(round), spreadRate, fewDevices) {
+		l.bulkUntilMS = nowMS + bulkLasts
+	}
+}
+
+// maySpread reports whether devices may pass on a new revocation. l may be nil.
+func (l *revocations) maySpread(nowMS int64) bool { return l != nil && nowMS >= l.bulkUntilMS }
 
 // takePacket takes the revocations for one packet from the end of a queue.
 func takePacket(queue []*revocation) (packet, rest []*revocation) {
@@ -130,16 +195,21 @@ func takePacket(queue []*revocation) (packet, rest []*revocation) {
 	return packet, queue
 }
 
-// toRepeat returns the revocations of a reminder.
+// toRepeat returns the revocations of a reminder. In routine ones, those of offline devices get only a third of the room if others need it.
 func (l *revocations) toRepeat(routine bool) (list []*revocation) {
 	if l.tidy(); !routine {
 		list, _ = takePacket(l.all)
 		return list
 	}
-	for range min(len(l.all), routineReminders) {
-		l.turn = (l.turn + 1) % len(l.all)
-		list = append(list, l.all[l.turn])
+	takeTurns := func(among []*revocation, turn *int, room int) {
+		for range min(len(among), room) {
+			*turn = (*turn + 1) % len(among)
+			list = append(list, among[*turn])
+		}
 	}
+	offline := firstAbove(l.all, rankOffline)
+	takeTurns(l.all[offline:], &l.turns[0], routineReminders-min(offline, routineReminders/3))
+	takeTurns(l.all[:offline], &l.turns[1], routineReminders-len(list))
 	return list
 }
 
@@ -170,7 +240,10 @@ func (f *follower) queueReminder(r reminder) {
 
 // revoke sends the revocations that are due.
 func (f *follower) revoke(nowMS int64) {
+	inBulk := f.ranker(f.view.State())
+	f.shutOut.rank(inBulk)
 	for id, list := range f.shutOut {
+		list.review(nowMS, inBulk)
 		round := list.nextRound(nowMS)
 		if len(round) == 0 {
 			continue
@@ -178,6 +251,7 @@ func (f *follower) revoke(nowMS int64) {
 		for d := range f.old.Devices(id) {
 			if d.Authorized && f.root.Reaches(d.Address) {
 				box := f.outbox(id, d.Address)
+				sortByRank(box.queued)
 				box.queued = append(box.queued[max(0, len(box.queued)-maxQueued):], round...)
 				box.since, box.lacking = round[0].noticed, true
 			}
@@ -198,7 +272,7 @@ func (f *follower) sendOutbox(to recipientOf, box *outbox) {
 	packet, since := box.next()
 	var signed [][]byte
 	for _, r := range packet {
-		if b := f.sign(r, since != 0); b != nil {
+		if b := f.sign(r, since != 0 && f.shutOut[r.network].maySpread(wait.Millis())); b != nil {
 			signed = append(signed, b)
 		}
 	}
@@ -214,17 +288,18 @@ func (f *follower) sendOutbox(to recipientOf, box *outbox) {
 	box.sentMS = wait.Millis()
 }
 
-// sign returns a signed revocation, or nil if the cluster no longer controls the network. Devices pass a first one on to their peers. They
-// do not pass on a reminder, because it would flood the network each time that they have forgotten it.
-func (c *Controller) sign(r *revocation, first bool) []byte {
-	signed := &r.repeated
-	if first {
-		signed = &r.first
+// sign returns a signed revocation, or nil if the cluster no longer controls the network. spread makes devices pass it on to their peers,
+// which reaches those of a member that is cut off. A reminder must not spread: it would flood the network each time that devices have
+// forgotten it.
+func (c *Controller) sign(r *revocation, spread bool) []byte {
+	signed := &r.plain
+	if spread {
+		signed = &r.spreading
 	}
 	if signer := c.signer(r.network); signer != nil && *signed == nil {
 		h := fnv.New32a()
 		_, _ = h.Write(r.device.Append(binary.BigEndian.AppendUint64(nil, uint64(r.threshold))))
-		content := vl2.Revocation{ID: h.Sum32(), Network: r.network, Device: r.device, Threshold: r.threshold, Spread: first}
+		content := vl2.Revocation{ID: h.Sum32(), Network: r.network, Device: r.device, Threshold: r.threshold, Spread: spread}
 		*signed = vl2.AppendRevocation(nil, &content, signer)
 	}
 	return *signed

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -20,11 +21,19 @@ type shutOut map[vl2.NetworkID]*revocations
 // revocations are those of one network.
 type revocations struct {
 	byDevice map[vl1.Address]*revocation
-	all      []*revocation // oldest first
+	all      []*revocation // by rank, and then the oldest first
 	unsent   []*revocation // the last one is sent first
-	sentMS   int64         // when the last round was sent, by [wait.Millis]
-	turn     int           // index in all of the next reminder
+	unranked []*revocation // see [shutOut.rank]
+	held     []*revocation // these are not in all or unsent: see [revocations.review]
 	untidy   bool          // all and unsent have withdrawn revocations
+
+	// Times are those of [wait.Millis].
+	sentMS     [rankSingle + 1]int64 // when the last round of each rank was sent
+	reviewedMS int64
+	turns      [2]int // of the next reminder among the urgent revocations, and among the others
+
+	spread      packetpath.Bucket // see [revocations.noteRound]
+	bulkUntilMS int64
 }
 
 // revocation voids the certificates of membership of one device. Times are in ms, as certificates count them.
@@ -35,8 +44,11 @@ type revocation struct {
 	noticed   int64 // when this member learned of it
 	settled   int64 // when all members had learned of it; 0: not yet
 	withdrawn bool  // the device is authorized again, or a later revocation replaces this one
+	rank      rank
+	hadKey    bool // it replaces the revocation of a device that had asked
+	keyless   bool // the device has never asked for the network, as far as the log shows
 
-	first, repeated []byte // signed, or nil: see [Controller.sign]
+	spreading, plain []byte // signed, or nil: see [Controller.sign]
 }
 
 // load lists the devices that were shut out before this member started. They are only repeated as reminders.
@@ -66,11 +78,11 @@ func oldestAccepted(state *fsm.State) int64 {
 
 // update lists the devices that were shut out between two states. It returns those that were forgotten.
 func (s shutOut) update(old *network.Set, state *fsm.State) (forgotten []deviceKey) {
-	gained, keyless := s.addChanged(old, state)
+	gained := s.addChanged(old, state)
 	s.addLogged(state, old.Changed())
 	forgotten = s.addForgotten(old, state, gained)
-	s.postpone(keyless)
 	s.addWidened(old, state)
+	s.noteKeys(old, state.Networks)
 	return forgotten
 }
 
@@ -95,8 +107,8 @@ func (s shutOut) addWidened(old *network.Set, state *fsm.State) {
 }
 
 // addChanged handles the devices that have a record in the new state. It returns how many authorized devices each network has gained by
-// these changes, and the devices that were shut out before they ever asked.
-func (s shutOut) addChanged(old *network.Set, state *fsm.State) (gained map[vl2.NetworkID]int, keyless []*network.Device) {
+// these changes.
+func (s shutOut) addChanged(old *network.Set, state *fsm.State) map[vl2.NetworkID]int {
 	gained, since := map[vl2.NetworkID]int{}, oldestAccepted(state)
 	for d := range state.Networks.ChangedDevices(old.Changed()) {
 		wasIn, voidBefore := false, since
@@ -112,14 +124,11 @@ func (s shutOut) addChanged(old *network.Set, state *fsm.State) (gained map[vl2.
 			gained[d.Network]--
 			// A device that was forgotten and has asked again has a new record, which may lack the threshold.
 			s.add(d.Network, d.Address, max(d.VoidUntil, state.CertificateTime()-1), state.CertificateTime())
-			if !d.HasKey {
-				keyless = append(keyless, d)
-			}
 		case d.DeauthorizedAt != 0 && d.VoidUntil > voidBefore: // it was let in between, or revoked again
 			s.add(d.Network, d.Address, d.VoidUntil, state.CertificateTime())
 		}
 	}
-	return gained, keyless
+	return gained
 }
 
 // addForgotten handles the devices that have no record in the new state, and returns them. It searches a network only if the log's
@@ -181,11 +190,13 @@ func (s shutOut) add(id vl2.NetworkID, device vl1.Address, threshold, logTime in
 		list = &revocations{byDevice: map[vl1.Address]*revocation{}}
 		s[id] = list
 	}
+	r := &revocation{network: id, device: device, threshold: threshold, noticed: logTime}
 	if before := list.byDevice[device]; before != nil {
-		threshold = max(threshold, before.threshold)
+		r.threshold = max(threshold, before.threshold)
+		r.hadKey = before.hadKey || (before.rank != 0 && !before.keyless) // one without a rank is from the same change
 		s.withdraw(id, device)
 	}
-	r := &revocation{network: id, device: device, threshold: threshold, noticed: logTime}
+	list.unranked = append(list.unranked, r)
 	list.byDevice[device], list.all, list.unsent = r, append(list.all, r), append(list.unsent, r)
 }
 
@@ -193,25 +204,6 @@ func (s shutOut) withdraw(id vl2.NetworkID, device vl1.Address) {
 	if list := s[id]; list != nil && list.byDevice[device] != nil {
 		list.byDevice[device].withdrawn, list.untidy = true, true
 		delete(list.byDevice, device)
-	}
-}
-
-// postpone sends the revocations of devices last that never asked for their network. Devices take only 50 revocations a second.
-func (s shutOut) postpone(devices []*network.Device) {
-	postponed, networks := map[deviceKey]bool{}, map[vl2.NetworkID]bool{}
-	for _, d := range devices {
-		postponed[deviceKey{d.Network, d.Address}], networks[d.Network] = true, true
-	}
-	for id := range networks {
-		var late, early []*revocation
-		for _, r := range s[id].unsent {
-			if postponed[deviceKey{id, r.device}] {
-				late = append(late, r)
-			} else {
-				early = append(early, r)
-			}
-		}
-		s[id].unsent = slices.Concat(late, early)
 	}
 }
 
@@ -235,6 +227,9 @@ func (s shutOut) expire(state *fsm.State) {
 			window = n.EffectiveWindow()
 		}
 		for _, r := range list.byDevice {
+			if r.settled != 0 && r.rank == rankHeld { // all members have had a minute to log the device
+				s.withdraw(id, r.device)
+			}
 			if r.settled == 0 && heard > r.noticed {
 				r.settled = state.CertificateTime()
 			}
@@ -244,7 +239,7 @@ func (s shutOut) expire(state *fsm.State) {
 		}
 		list.tidy()
 	}
-	maps.DeleteFunc(s, func(_ vl2.NetworkID, list *revocations) bool { return len(list.all) == 0 })
+	maps.DeleteFunc(s, func(_ vl2.NetworkID, list *revocations) bool { return len(list.byDevice) == 0 })
 }
 
 // tidy removes the withdrawn revocations.

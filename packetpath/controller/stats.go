@@ -84,5 +84,5 @@ func (c *Controller) ListProblems() (all []problem.Problem) {
 	if h := c.hosted.Load(); h != nil && h.closed != nil {
 		all = append(all, problem.ControllerNotServed.Newf("", "the networks of a controller are not served: %v", h.closed))
 	}
-	return slices.Concat(all, c.admin.ListProblems(), c.cloneProblems())
+	return slices.Concat(all, c.admin.ListProblems(), c.cloneProblems(), c.unconfiguredProblems())
 }

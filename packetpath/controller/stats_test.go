@@ -40,7 +40,7 @@ func TestMostSeenFitIntoAnAnswer(t *testing.T) {
 		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, 1)
 	}
-	for _, format := range []seenFormat{briefSeen, detailedSeen} {
+	for _, format := range []seenFormat{briefSeen, detailedSeen, flaggedSeen} {
 		b, err := c.presence.seenHere("0000000000000001 0000000000 ffffffffff", format)
 		if err != nil || len(b) > 1<<20 || len(b) < format.usual()*format.size {
 			t.Errorf("%s: %d bytes, error %v", format.call, len(b), err)

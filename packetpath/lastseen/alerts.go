@@ -72,10 +72,12 @@ func allClearWaits(back, stillOffline []*decision, now int64) bool {
 
 // alertAt returns when a watched device is reported if it stays silent. After a disturbance, it first gets the time to find a member.
 func (c *decision) alertAt(began int64, h horizon) int64 {
-	if c.next.Online {
+	if c.next.Online || h.isDeafTo(c.Device) {
 		return h.mayHaveAskedUntil(c.Device) + c.Watch
 	}
-	return max(c.silentSince(c.next, began)+c.Watch, h.disturbed+OnlineFor)
+	since := c.silentSince(c.next, began)
+	unheard := max(0, h.lastOutage.To-max(h.lastOutage.From, since))
+	return max(since+unheard+c.Watch, h.disturbed+OnlineFor)
 }
 
 // announce begins or ends the alerts of some devices.

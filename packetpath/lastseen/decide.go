@@ -26,6 +26,9 @@ func (d *Device) silentSince(r Record, began int64) int64 {
 
 // mayHaveAskedUntil returns the latest time at which a device that was online may have sent a request.
 func (h horizon) mayHaveAskedUntil(d *Device) int64 {
+	if h.isDeafTo(d) {
+		return h.now
+	}
 	if d.Last.At > h.disturbed { // it has shown since then that it uses a member which answers
 		return d.Last.At
 	}
@@ -72,15 +75,24 @@ type Poll struct {
 // and the devices whose alerts begin or end. Decide may be called again if the changes were not applied.
 func (t *Tracker) Decide(p *Poll, ledger Ledger) (routine, urgent []record.Record) {
 	t.noteAnswers(p.Now, p.Complete)
+	for i := range p.Devices {
+		d := &p.Devices[i]
+		d.Last = t.noteSighting(d.Key, d.Last, p.Now)
+	}
+	deafSince := t.deafSince
+	t.noteHearing(p)
 	h, next := t.horizon(p.Now), ledger
+	t.noteHeldAlerts(p, h)
 	next.Until, next.Gaps = p.Now, ledger.gapsAt(p.Now)
+	if deafSince != 0 && p.Now-deafSince >= shortestGap {
+		next.Gaps = withGap(next.Gaps, Gap{deafSince, p.Now})
+	}
 	if next.Began == 0 || next.Began > p.Now {
 		next.Began = p.Now
 	}
 	decisions, allConfirmed := make([]decision, len(p.Devices)), p.IsFull
 	for i := range p.Devices {
 		d := &p.Devices[i]
-		d.Last = t.noteSighting(d.Key, d.Last, p.Now)
 		decisions[i] = decision{d, nextRecord(d, &ledger, h)}
 		if decisions[i].next.Online && !d.isOnline(p.Now) {
 			allConfirmed = false

@@ -104,6 +104,7 @@ type cluster struct {
 	watches  []int64
 	isOn     func(device int, at int64) bool
 	memory   map[int]int64 // of the members
+	from     []string      // the address of each device; nil: all are at home
 	told     []string
 	toldUpTo int64
 
@@ -122,21 +123,36 @@ func (c *cluster) run(duration int64) {
 	for end := c.now + duration; c.now < end; {
 		c.now += step
 		c.tracker.Tick(c.now, c.members)
-		poll := &Poll{Now: c.now, IsFull: c.now%(5*minute) == 0, Complete: !c.missing}
-		for i, watch := range c.watches {
+		for i := range c.watches {
 			if (c.now/step+int64(i))%4 == 0 && c.isOn(i, c.now-now) {
 				c.memory[i] = c.now
 			}
-			if k := (Key{1, vl1.Address(i + 1)}); poll.IsFull || watch > 0 {
-				d := Device{Key: k, Name: fmt.Sprint(i), Logged: Read(c.records, k), Watch: watch}
-				if at := c.memory[i]; at > c.now-10*minute {
-					d.Last = Sighting{at, home}
-				}
-				poll.Devices = append(poll.Devices, d)
+		}
+		poll, ledger := c.poll(c.now%(5*minute) == 0), ReadLedger(c.records)
+		if !poll.IsFull && c.tracker.NeedsAllDevices(poll, &ledger) {
+			poll = c.poll(true)
+		}
+		c.write(slices.Concat(c.tracker.Decide(poll, ledger)))
+	}
+}
+
+func (c *cluster) poll(isFull bool) *Poll {
+	poll := &Poll{Now: c.now, IsFull: isFull, Complete: !c.missing}
+	for i, watch := range c.watches {
+		if !isFull && watch == 0 {
+			continue
+		}
+		k := Key{1, vl1.Address(i + 1)}
+		d := Device{Key: k, Name: fmt.Sprint(i), Logged: Read(c.records, k), Watch: watch}
+		if at := c.memory[i]; at > c.now-10*minute {
+			d.Last = Sighting{at, home}
+			if c.from != nil {
+				d.Last.From = netip.MustParseAddr(c.from[i])
 			}
 		}
-		c.write(slices.Concat(c.tracker.Decide(poll, ReadLedger(c.records))))
+		poll.Devices = append(poll.Devices, d)
 	}
+	return poll
 }
 
 func (c *cluster) write(changes []record.Record) {

@@ -6,6 +6,7 @@
 //
 //	record.go   what the log has, and what follows from it
 //	tracker.go  what the leader knows about its own blind spots
+//	hearing.go  whether the cluster can hear devices at all
 //	decide.go   the next record of a device
 //	alerts.go   which alerts begin and end together
 //
@@ -85,7 +86,8 @@ type Ledger struct {
 	Notices   []Notice `json:"notices,omitempty"`   // the latest ones, the oldest first
 }
 
-// Gap is a time in which the cluster recorded nothing: it was off, had no quorum, or has since been restored from an older backup.
+// Gap is a time in which the cluster recorded nothing: it was off, had no quorum, heard no device, or has since been restored from an
+// older backup.
 type Gap struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -145,7 +147,15 @@ func (l *Ledger) gapsAt(now int64) []Gap {
 	if l.Began == 0 || now-l.Until < shortestGap {
 		return l.Gaps
 	}
-	gaps := append(slices.Clone(l.Gaps), Gap{l.Until, now})
+	return withGap(l.Gaps, Gap{l.Until, now})
+}
+
+// withGap returns a copy of a list with a gap that ends after all others. The gap absorbs those that it overlaps.
+func withGap(gaps []Gap, gap Gap) []Gap {
+	for len(gaps) > 0 && gaps[len(gaps)-1].To >= gap.From {
+		gap.From, gaps = min(gap.From, gaps[len(gaps)-1].From), gaps[:len(gaps)-1]
+	}
+	gaps = append(slices.Clone(gaps), gap)
 	if len(gaps) > maxGaps { // joining two gaps only makes silences shorter
 		gaps[1].From = gaps[0].From
 		return gaps[1:]

@@ -21,6 +21,11 @@ type Tracker struct {
 	lastChange     int64 // of the members; later than disturbed while a member keeps crashing
 	unsettledSince int64 // the first of the changes that have followed each other closely
 	missingSince   int64 // since when a member does not answer; 0: all answer
+
+	deafSince   int64   // since when the cluster's uplink seems to be down; 0: it does not
+	hearing     Hearing // during that time
+	lastOutage  Gap     // of the uplink, after its end
+	holdsAlerts bool
 }
 
 // NewTracker returns the tracker of a member that has just become the leader.
@@ -87,10 +92,15 @@ type horizon struct {
 	disturbed int64 // see [Tracker]
 	// blindUntil is the time up to which a device may have been online unnoticed, if it has not been seen since the disturbance.
 	blindUntil int64
+
+	isDeaf     bool // see [horizon.isDeafTo]
+	hearing    Hearing
+	lastOutage Gap
 }
 
 func (t *Tracker) horizon(now int64) horizon {
 	h := horizon{now: now, disturbed: t.disturbed, blindUntil: t.disturbed}
+	h.isDeaf, h.hearing, h.lastOutage = t.deafSince != 0, t.hearing, t.lastOutage
 	if t.missingSince != 0 {
 		h.blindUntil = max(t.disturbed, min(now, t.missingSince+doubtFor))
 	}

@@ -88,6 +88,7 @@ func (svc *Service) DescribeDevice(n *network.Entry, d *network.Device, seen Obs
 func (svc *Service) describePresence(a *admin.Device, state *fsm.State, n *network.Entry, d *network.Device, last Observation) {
 	now, ledger, tracked := svc.date(), svc.readLedger(state), trackedDevice(state, n, d, last)
 	a.Online, a.Member = last.IsOnline(now), last.Member
+	a.Unconfigured = a.Online && d.Authorized && last.Unconfigured
 	a.Seen = timeOf(max(last.Asked, d.Seen, ledger.LastSeen(tracked.Logged)))
 	details := tracked.Last.Or(tracked.Logged.Details)
 	if last.Asked < tracked.Logged.At { // the member that had the later request is gone

@@ -1,6 +1,7 @@
 package netadmin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -61,6 +63,7 @@ type ends struct {
 	until   map[deviceKey]int64                       // ms
 	silence map[vl2.NetworkID]map[vl1.Address]float64 // of ephemeral devices, in rounds
 	counted time.Time                                 // the last round
+	heard   lastseen.Hearing                          // in that round
 
 	upgraded weak.Pointer[network.Set] // the last state whose policies were upgraded
 }
@@ -159,6 +162,13 @@ func (e *ends) lapsed(nets *network.Set) (changes network.DeviceChanges) {
 
 // silent counts a round, and returns the changes for the ephemeral devices that have been silent for long enough.
 func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.DeviceChanges) {
+	if len(e.silence) == 0 {
+		return nil
+	}
+	// Devices need time to come back after an outage, so a round counts only if the cluster has also heard others in the one before.
+	before := e.heard
+	e.heard = e.hearing(ctx)
+	hearing, records := min(before, e.heard), e.view.State().Records
 	for id, devices := range e.silence {
 		n, ok := nets.Network(id)
 		if !ok || len(devices) == 0 {
@@ -173,6 +183,8 @@ func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.D
 				delete(devices, a)
 			case seen[a].IsOnline(e.date()):
 				devices[a] = 0
+			case !hearing.Covers(cmp.Or(seen[a].From, lastseen.Read(records, keyOf(d)).From)):
+				// The cluster would not hear the device, so the round does not count.
 			case complete:
 				devices[a]++
 			default:
@@ -184,6 +196,16 @@ func (e *ends) silent(ctx context.Context, nets *network.Set) (changes network.D
 		}
 	}
 	return changes
+}
+
+// hearing asks the members about the devices of all networks. Each answers with a limited number of them, which is enough.
+func (e *ends) hearing(ctx context.Context) (h lastseen.Hearing) {
+	seen := e.seen(ctx, &network.Entry{Network: &network.Network{}}, 0, lastAddress)
+	now := e.date()
+	for _, o := range seen {
+		h = h.With(o.sighting(), now)
+	}
+	return h
 }
 
 // afterSilence forgets a device that has only ephemeral grants. Another one loses these, and stays.

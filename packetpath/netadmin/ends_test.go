@@ -3,6 +3,7 @@ package netadmin
 import (
 	"bytes"
 	"fmt"
+	"net/netip"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,7 +114,7 @@ func TestEphemeralDevices(t *testing.T) {
 		if l.pass(5*time.Minute, time.Second); !l.stored(gone).Authorized {
 			l.Fatal("an outage has counted as silence")
 		}
-		for range 10 {
+		for range silentRounds + 1 { // the silence counts from the second round in which a device is heard
 			l.asks(running)
 			l.pass(time.Minute, time.Second)
 		}
@@ -121,6 +122,37 @@ func TestEphemeralDevices(t *testing.T) {
 			l.Errorf("gone: %+v\nrunning: %+v\nbarred: %+v", l.stored(gone), l.stored(running), l.stored(barred))
 		}
 	})
+}
+
+func TestOutageOfTheUplinkForgetsNoDevice(t *testing.T) {
+	for name, hasLAN := range map[string]bool{"nobody is heard": false, "the LAN is heard": true} {
+		whileLeading(t, func(l *leading) {
+			const runner, gone, laptop, nas = 1, 2, 3, 4
+			asksFrom := func(a vl1.Address, ip string) {
+				l.presence.(seenHere)[a] = Observation{Asked: l.date(), From: netip.MustParseAddr(ip)}
+			}
+			for _, a := range []vl1.Address{runner, gone} {
+				l.letIn(a, &Admission{Ephemeral: true})
+				asksFrom(a, "203.0.113.7")
+			}
+			for range 2 * 24 * 60 {
+				if hasLAN {
+					asksFrom(nas, "192.168.1.9")
+				}
+				l.pass(time.Minute, time.Minute)
+			}
+			for minute := range 12 {
+				asksFrom(laptop, "198.51.100.7")
+				if minute >= 3 {
+					asksFrom(runner, "203.0.113.7")
+				}
+				l.pass(time.Minute, time.Minute)
+			}
+			if !l.stored(runner).Authorized || l.stored(gone).Authorized {
+				l.Errorf("%s: runner %+v\ngone %+v", name, l.stored(runner), l.stored(gone))
+			}
+		})
+	}
 }
 
 func TestFilesLeavePassingDevicesAlone(t *testing.T) {

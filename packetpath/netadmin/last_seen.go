@@ -45,6 +45,7 @@ func (svc *Service) recordLastSeen(ctx context.Context) {
 		state := svc.view.State()
 		if !svc.cluster.IsLeader() || state.Feature() < network.InventoryLevel {
 			r = nil
+			svc.holdsAlerts.Store(false)
 			continue
 		}
 		if r == nil {
@@ -66,7 +67,13 @@ func (r *recorder) step(ctx context.Context, state *fsm.State) error {
 	}
 	poll := r.poll(ctx, state, devices)
 	poll.Now, poll.IsFull = now, isFull
-	routine, urgent := r.tracker.Decide(poll, lastseen.ReadLedger(state.Records))
+	ledger := lastseen.ReadLedger(state.Records)
+	if !isFull && r.tracker.NeedsAllDevices(poll, &ledger) {
+		r.polledAll = time.Time{} // the next step polls them
+		return nil
+	}
+	routine, urgent := r.tracker.Decide(poll, ledger)
+	r.holdsAlerts.Store(r.tracker.HoldsAlerts())
 	if isFull {
 		routine = append(routine, forgottenDevices(state)...)
 	}

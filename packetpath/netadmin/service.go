@@ -69,6 +69,8 @@ type Observation struct {
 	System  string     // "": unknown
 
 	RoundTrip time.Duration // 0: unknown, or the question was about one network
+
+	Unconfigured bool // the answers to its last requests have not reached it
 }
 
 // Merge returns the later of two observations. What that one does not know comes from the other.
@@ -126,6 +128,7 @@ type Service struct {
 	flaws           atomic.Pointer[flawCache] // see [Service.ListFlaws]
 	watched         atomic.Pointer[watchedIndex]
 	ledger          atomic.Pointer[decodedLedger]
+	holdsAlerts     atomic.Bool // this member leads: see [lastseen.Tracker.HoldsAlerts]
 }
 
 // New returns a service, whose rules then judge all changes of networks in the log. It starts nothing.

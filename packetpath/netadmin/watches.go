@@ -61,6 +61,10 @@ func (svc *Service) WatchedDevices() (all []WatchedDevice) {
 // offlineProblems returns one problem for each network with watched devices that are offline.
 func (svc *Service) offlineProblems() (all []problem.Problem) {
 	const mostNamed = 5
+	if svc.holdsAlerts.Load() {
+		all = append(all, problem.DevicesUnheard.New("", "the devices of several sites fell silent together, so watched devices are not "+
+			"reported as offline: check the internet connection and the firewall of the servers"))
+	}
 	offline := slices.DeleteFunc(svc.WatchedDevices(), func(d WatchedDevice) bool { return !d.IsOffline })
 	for len(offline) > 0 {
 		id, count := offline[0].Network, 0

@@ -168,6 +168,8 @@ type Device struct {
 	PublicIP     netip.Addr     `json:"public_ip,omitzero"` // where its last request came from, unless that was relayed
 	// OfflineSeconds is for how long it is known to have been offline. Time in which the cluster did not run does not count.
 	OfflineSeconds uint32 `json:"offline_seconds,omitempty"`
+	// Unconfigured is true for a device that is online, but keeps asking for a configuration that was sent to it.
+	Unconfigured bool `json:"unconfigured,omitempty"`
 	// MaybeOnline is true for a device that is not online, while a member does not answer. That member may be serving it.
 	MaybeOnline bool `json:"maybe_online,omitempty"`
 	// WatchedSeconds is after how long it is reported as offline, by its own setting or by that of a tag. 0: it is not watched.

@@ -47,6 +47,16 @@ var (
 		Fix:  "Check its power and its internet connection, or stop watching it.",
 		Page: "networks.md#get-an-alert-when-a-device-is-offline", Event: EventDeviceOffline, Fields: StatusNotices | MembersNotices,
 	})
+	DeviceUnconfigured = declare(Kind{
+		Code: "device-unconfigured", Severity: Warning, Title: "A device does not get its configuration",
+		Fix:  "Let large packets and fragments pass to the device.",
+		Page: "troubleshooting.md#devices-do-not-reach-each-other", Local: true, Fields: StatusNotices | MembersNotices,
+	})
+	DevicesUnheard = declare(Kind{
+		Code: "devices-unheard", Severity: Warning, Title: "The cluster does not hear its devices",
+		Fix:  "Check the internet connection and the firewall of the servers.",
+		Page: "networks.md#get-an-alert-when-a-device-is-offline", Local: true, Fields: StatusNotices | MembersNotices,
+	})
 	GatewayDown = declare(Kind{
 		Code: "gateway-down", Severity: Warning, Title: "A gateway is down",
 		Fix:  "Start it, or remove it from the routes.",

@@ -450,6 +450,15 @@ func networkStages() map[*problem.Kind]stage {
 		problem.DeviceOffline: causedAlone(func(l *lan) {
 			l.joinWatched(l.hosts[0], network.MinWatch).unplugged.Store(true)
 		}),
+		problem.DeviceUnconfigured: causedAlone(func(l *lan) {
+			d, _ := l.join(l.hosts[0])
+			d.loseConfigurations(true)
+		}),
+		problem.DevicesUnheard: causedAlone(func(l *lan) {
+			sites := l.joinTwoSites(l.hosts[0])
+			switchSite(sites)
+			time.Sleep(network.MinWatch)
+		}),
 		problem.GatewayDown: causedAlone(func(l *lan) {
 			o := l.office()
 			o.plug(o.pi1, false)

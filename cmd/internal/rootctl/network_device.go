@@ -32,6 +32,8 @@ func deviceState(d *admin.Device) string {
 	switch {
 	case d.Move != "":
 		return d.Move
+	case d.Unconfigured:
+		return "unconfigured"
 	case d.Authorized && d.Online:
 		return "online"
 	case d.Authorized:
