@@ -39,7 +39,7 @@ func (w *worker) addSession(s *session, from origin, isHello bool) *session {
 		return nil
 	}
 	// Own devices may have gone beyond the limit, or another worker may have evicted the same stranger.
-	if victim != nil && r.sessions.len() >= int(r.sessions.max) {
+	if victim != nil && int64(r.sessions.len()) >= r.sessions.limit() {
 		if second := w.strangerToEvict(); second != nil {
 			w.endSession(second)
 		}
@@ -54,7 +54,7 @@ func (w *worker) strangerToEvict() (victim *session) {
 	read, found := 0, 0
 	for s := range w.root.sessions.from(w.random.Uint64()) {
 		read++
-		if !state.IsOwn(s.id.Address) {
+		if !s.isForOther() && !state.IsOwn(s.id.Address) {
 			found++
 			if rank := w.evictionRank(s); victim == nil || rank < victimRank {
 				victim, victimRank = s, rank

@@ -48,14 +48,27 @@ func (l *lab) rescue(via []netip.AddrPort) {
 	w.Sign(l.PlanetKey)
 	l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
 	for _, n := range l.nodes {
-		ctx, cancel := context.WithCancel(context.Background())
-		r := n.Root.NewFailover(func() []netip.AddrPort { return via })
-		done := make(chan struct{})
-		go func() { defer close(done); r.Run(ctx) }()
-		l.Cleanup(func() { cancel(); <-done })
-		l.saviours = append(l.saviours, r)
+		l.rescueAt(n, via)
 	}
 	time.Sleep(time.Second) // all of them see all members up
+}
+
+// rescueAt starts a failover at one member.
+func (l *lab) rescueAt(n *node, via []netip.AddrPort) {
+	ctx, cancel := context.WithCancel(context.Background())
+	r := n.Root.NewFailover(func() []netip.AddrPort { return via })
+	done := make(chan struct{})
+	go func() { defer close(done); r.Run(ctx) }()
+	stop := func() { cancel(); <-done }
+	l.Cleanup(stop)
+	l.saviours, l.rescueStops = append(l.saviours, r), append(l.rescueStops, stop)
+}
+
+// stopRescues ends the failover at all members.
+func (l *lab) stopRescues() {
+	for _, stop := range l.rescueStops {
+		stop()
+	}
 }
 
 // rescues adds up the reports of all members about the last failure.

@@ -26,7 +26,9 @@
   # Invoke-Server returns the answer of the first member that has one, and throws a refusal.
   function Invoke-Server($action) {
     $ErrorActionPreference = 'Continue' # otherwise Windows PowerShell stops at what curl prints
+    $end = (Get-Date).AddSeconds(60)
     foreach ($round in 1..5) {
+      if ((Get-Date) -gt $end) { break }
       foreach ($link in $links) {
         $options = "$link/$action" -split ' '
         $lines = @(curl.exe -gsS --stderr - --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "device=$address" --data-urlencode "host=$([Net.Dns]::GetHostName())" @options)
@@ -95,10 +97,14 @@
     } catch { Write-Warning "The moon of the cluster could not be added: $_" }
   }
 
-  # Write-Undo prints a line that runs some commands, and puts the planet back.
+  # Write-Undo prints a line that runs some commands. All networks of the cluster share the planet and the moon, so the line removes these
+  # only if ZeroTier lists no such network.
   function Write-Undo($undo) {
-    if ($done.moon) { $undo += "; zerotier-cli deorbit $($done.moon)" }
-    if (-not $guest -and (Test-Path $backup)) { $undo += "; Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+    $shared = $what = ''
+    if ($done.moon) { $what, $shared = 'moon', "zerotier-cli deorbit $($done.moon)" }
+    if (-not $guest -and (Test-Path $backup)) { $what, $shared = 'planet', "Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+    $isUnused = "(zerotier-cli listnetworks | Out-String) -match '(?s)^200 (?!.*listnetworks (@CONTROLLERS@))'"
+    if ($shared) { $undo += "; if ($isUnused) { $shared } else { 'The $what stays, because another network may need it.' }" }
     Write-Host "This command undoes it all:`n`n  $undo`n"
   }
 

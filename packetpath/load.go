@@ -1,0 +1,100 @@
+package packetpath
+
+import (
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/pace"
+)
+
+// This file tells the pacer how this member keeps up. A member that is behind loses answers by itself. So it judges no path and no
+// endpoint meanwhile: each wrong verdict would cause resets or a failover, and so more load.
+
+const (
+	// lateTick is the time, in ms, between two ticks of the maintenance loop that shows a lack of CPU time.
+	lateTick = 400
+	// bytesOfADatagram is about the most that a datagram takes of a receive buffer.
+	bytesOfADatagram = 4 << 10
+)
+
+// loadMeter has what the last look at the load has left for the next one. The maintenance loop owns it.
+type loadMeter struct {
+	lookedMs          int64 // 0: the last tick has not looked
+	dropped, received uint64
+}
+
+// adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
+func (w *worker) adjustPace(m *loadMeter) {
+	r := w.root
+	if r.sessions.len() <= restingSessions {
+		m.lookedMs = 0
+		r.pacer.Adjust(pace.Load{}, w.now)
+		return
+	}
+	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(r.view.State())}
+	var dropped, capacity uint64
+	for _, l := range r.sockets.listeners {
+		for _, conn := range l.conns {
+			stats := conn.Stats()
+			dropped, capacity = dropped+stats.Overflowed, uint64(stats.RecvBuffer/bytesOfADatagram)
+			load.Fill = max(load.Fill, float64(stats.Waiting)/float64(max(1, stats.RecvBuffer)))
+		}
+	}
+	received := r.total(Received)
+	if m.lookedMs != 0 {
+		load.Loss = lossShare(dropped-min(dropped, m.dropped), received-m.received, capacity)
+		load.IsLate = w.now-m.lookedMs > lateTick
+	}
+	*m = loadMeter{lookedMs: w.now, dropped: dropped, received: received}
+	r.pacer.Adjust(load, w.now)
+}
+
+// lossShare returns the share of the datagrams that found a socket full. The kernel also counts those with a wrong checksum as dropped,
+// which anybody can send. So drops count only if enough datagrams have come to fill a buffer.
+func lossShare(dropped, received, capacity uint64) float64 {
+	if dropped == 0 || received < capacity {
+		return 0
+	}
+	return float64(dropped) / float64(dropped+received)
+}
+
+// total returns the sum of one counter over all workers.
+func (r *Root) total(k Counter) (n uint64) {
+	r.counting.Lock()
+	defer r.counting.Unlock()
+	for _, c := range r.counters {
+		n += c.published[k].Load()
+	}
+	return n
+}
+
+func isAnyMemberBusy(state *fsm.State) bool {
+	for i := range state.Members {
+		m := &state.Members[i]
+		if m.Status == fsm.StatusUp && m.Health != nil && int(m.Health.Load) >= 10*state.Settings.Steering.LoadFrom {
+			return true
+		}
+	}
+	return false
+}
+
+// rateIfSet returns the value of a setting that limits a job, or 0 if no operator has set it.
+func rateIfSet(state *fsm.State, key string, rate int) int {
+	if state.Settings.ExplicitValue(key) == "" {
+		return 0
+	}
+	return rate
+}
+
+func (w *worker) isBehind() bool { return w.root.pacer.IsBehind(w.now) }
+
+// excuseMissedEcho keeps a path from counting as broken while this member may have lost the answer.
+func (w *worker) excuseMissedEcho(at *path) {
+	if w.isBehind() {
+		at.missed.CompareAndSwap(1, 0)
+	}
+}
+
+// IsBehind reports whether this member has lost packets in the last seconds, because it read them too slowly.
+func (r *Root) IsBehind() bool { return r.pacer.IsBehind(r.clock()) }
+
+// IsOverloaded reports whether this member has been behind for many seconds within the last minute.
+func (r *Root) IsOverloaded() bool { return r.pacer.IsOverloaded(r.clock()) }
