@@ -138,7 +138,7 @@ func (h *health) observe() {
 		LogLag: uint32(log.LastIndex - min(log.LastIndex, log.AppliedIndex)), DiskFree: log.DiskFree, Geo: h.locator.database(),
 	}
 	if h.diskFree != nil {
-		r.DiskFree = max(h.diskFree(), 1) // 0 means unknown
+		r.DiskFree = h.diskFree()
 	}
 	if d := now.Sub(h.at); !h.at.IsZero() && d > 0 {
 		r.CPU = uint16(min(1000, float64(used.CPU-h.cpu)/float64(d)/float64(runtime.NumCPU())*1000))

@@ -81,7 +81,7 @@ func (s *stores) measure() {
 		s.size.Store(fi.Size())
 	}
 	if free, err := freeSpace(s.path); err == nil {
-		s.free.Store(free)
+		s.free.Store(max(free, 1)) // 0 means unknown
 	}
 }
 
