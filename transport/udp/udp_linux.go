@@ -1,7 +1,6 @@
 package udp
 
 import (
-	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -66,7 +65,7 @@ func Dial(to netip.AddrPort) (net.Conn, error) {
 		}
 		return c.Control(func(fd uintptr) { allowFragments(int(fd), true) })
 	}}
-	return d.DialContext(context.Background(), "udp", to.String())
+	return d.Dial("udp", to.String())
 }
 
 // open creates, configures and binds the socket. The buffers are set before bind, so that no datagram arrives earlier.

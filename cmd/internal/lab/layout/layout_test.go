@@ -172,6 +172,7 @@ func TestFilesGoThroughSafefs(t *testing.T) {
 	elsewhere := regexp.MustCompile(`_test\.go$|_windows\.go$|` +
 		`^(transport/safefs|scripts|fsm/doctor|cmd/internal/(lab|host|adopt))/`)
 	allowed := map[string]string{
+		"fsm/cluster/memory.go DirFS":                           "in /proc and /sys",
 		"fsm/datadir/file.go WalkDir":                           "not as root",
 		"geo/mmdb/file.go Stat":                                 "rootd passes safefs.Files",
 		"geo/mmdb/file.go ReadFile":                             "rootd passes safefs.Files",
