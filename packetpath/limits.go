@@ -40,13 +40,14 @@ type Limits struct {
 }
 
 // DefaultLimits are high enough for honest clients, even if many share one address. A device that scans its network sends two GATHERs for
-// each ARP request. It then needs a WHOIS and an introduction for each device that it has found.
+// each ARP request. It then needs a WHOIS and an introduction for each device that it has found. The longest answer to a GATHER fits
+// into an IPv6 packet of 1,280 bytes.
 func DefaultLimits() Limits {
 	return Limits{
 		NewcomerRate: 10, NewcomerBurst: 100, RekeyRate: 500, RekeyBurst: 5000,
 		ValidationWorkers: 1, ValidationQueue: 1024,
-		HelloRate: 10, HelloBurst: 20, WhoisRate: 1000, WhoisBurst: 5000, EchoRate: 6, EchoBurst: 12,
-		GatherRate: 2000, GatherBurst: 10_000, GatherMax: 255, PlanetInterval: 10 * time.Second,
+		HelloRate: 10, HelloBurst: 20, WhoisRate: 200, WhoisBurst: 5000, EchoRate: 6, EchoBurst: 12,
+		GatherRate: 2000, GatherBurst: 10_000, GatherMax: 234, PlanetInterval: 10 * time.Second,
 		RelayFrom: 64 << 20, RelayTo: 64 << 20, IntroductionInterval: 30 * time.Second, IntroductionRate: 200, IntroductionBurst: 5000,
 		MaxSessions: 1_000_000,
 	}
@@ -93,6 +94,9 @@ func (b *Bucket) Take(now int64, n int, rate float64, burst int) bool {
 
 // giveBack returns tokens that were taken and not used.
 func (b *Bucket) giveBack(n int, rate float64) { b.fullAt.Add(-int64(float64(n) * 1e9 / rate)) }
+
+// charge takes n tokens for work that is already done, also if there are fewer. The debt delays the next Take. Call it after a Take.
+func (b *Bucket) charge(n int, rate float64) { b.giveBack(-n, rate) }
 
 // touch records that something was taken at the time now, for a caller without a limit.
 func (b *Bucket) touch(now int64) {

@@ -54,3 +54,29 @@ func TestRefusedSubscriptionNamesItsLimit(t *testing.T) {
 		})
 	}
 }
+
+// Anybody can fill a group, and then ask for all its members.
+func TestLongAnswersToGathersAreLimited(t *testing.T) {
+	const requests, emptyAnswer, ipv6AndUDP = 1000, 61, 48
+	groups, limits := packetpath.NewGroupTable(packetpath.GroupLimits{}), packetpath.DefaultLimits()
+	inLab(t, func(o *packetpath.Options) { o.Groups = groups }, func(l *lab) {
+		c, all := l.client(1, "192.0.2.7:40000").attach(), &vl1.Gather{Group: vl1.Group{Network: 1}, Limit: 1000}
+		for a := range vl1.Address(300) {
+			groups.Like(0x1000+a, all.Group, 1<<60)
+		}
+		id := c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), all))
+		first, err := vl1.DecodeOKGather(c.ok(vl1.VerbMulticastGather, id))
+		size := emptyAnswer + first.Members.Len()*vl1.AddressLen
+		if err != nil || first.Members.Len() != limits.GatherMax || size+ipv6AndUDP > 1280 {
+			t.Fatalf("an answer of %d bytes: %v", size, err)
+		}
+		for range requests {
+			c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), all))
+			synctest.Wait()
+		}
+		sent := int(l.count(packetpath.GatherAnswered)) * size
+		if sent > limits.GatherBurst*emptyAnswer || l.count(packetpath.GatherLimited) == 0 {
+			t.Errorf("%d requests have caused %d bytes, more than a burst of short answers", requests, sent)
+		}
+	})
+}

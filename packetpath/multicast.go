@@ -45,9 +45,7 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 		return
 	}
 	l := &w.root.limits
-	if !s.gathers.Take(w.now, 1, l.GatherRate, l.GatherBurst) {
-		w.inc(GatherLimited)
-		w.limitedPeer(LimitGathers, s.id.Address)
+	if !w.takeGathers(s, 1) {
 		return
 	}
 	if w.budget == unlimited {
@@ -58,10 +56,28 @@ func (w *worker) gather(s *session, p vl1.Packet, from origin) {
 	if len(members) == 0 {
 		return
 	}
+	w.chargeGathered(s, len(members))
 	reply := vl1.AppendOKGather(w.packet(s.id.Address, vl1.VerbOK), p.ID(), g.Group, uint32(total), members)
 	if w.answer(from, s, reply) {
 		w.inc(GatherAnswered)
 	}
+}
+
+// takeGathers takes n tokens of a peer's limit for GATHERs. With n = 0, it only checks that the peer has no debt.
+func (w *worker) takeGathers(s *session, n int) bool {
+	l := &w.root.limits
+	if s.gathers.Take(w.now, n, l.GatherRate, l.GatherBurst) {
+		return true
+	}
+	w.inc(GatherLimited)
+	w.limitedPeer(LimitGathers, s.id.Address)
+	return false
+}
+
+// chargeGathered counts a long answer as several GATHERs. A scan needs thousands of answers with one address or none. Anybody can ask, so
+// that rate must not hold for answers that are 24 times as large as the request.
+func (w *worker) chargeGathered(s *session, addresses int) {
+	s.gathers.charge(addresses/addressesPerGather, w.root.limits.GatherRate)
 }
 
 // gathered appends the members of a group that this member knows.
@@ -194,6 +210,11 @@ func (w *worker) gatheredAtMember(b []byte) {
 	for m := b[head:]; len(m) >= vl1.AddressLen && len(members) < len(space); m = m[vl1.AddressLen:] {
 		members = append(members, vl1.AddressFrom(m))
 	}
+	isAllowed := w.takeGathers(s, 0) // the peer may have sent many requests before the first answer was charged
+	w.chargeGathered(s, len(members))
+	if !isAllowed {
+		return
+	}
 	p := w.packet(s.id.Address, vl1.VerbOK)
 	p = vl1.AppendOKGather(p, binary.BigEndian.Uint64(b[5:]), vl1.GroupList(b[13:]).At(0), binary.BigEndian.Uint32(b[31:]), members)
 	w.seal(at.origin, s, p)
@@ -206,6 +227,8 @@ const (
 
 	maxGathered = 256 // members in one answer; one datagram holds no more
 	groupShards = 64
+
+	addressesPerGather = 8 // so many addresses in an answer count as one more GATHER
 )
 
 // GroupLimits bound a [GroupTable]. Zero values mean the defaults.

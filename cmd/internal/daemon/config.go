@@ -154,7 +154,7 @@ type LimitsConfig struct {
 	ValidationQueue   int           `key:"validation_queue" default:"1024" limits:"1..1048576" help:"Identities that wait for validation. Others are dropped."`
 	HelloRate         float64       `key:"hello_rate" default:"10" limits:"0.1..1000000" help:"HELLOs per second."`
 	HelloBurst        int           `key:"hello_burst" default:"20" limits:"1..1000000" help:"Burst."`
-	WhoisRate         float64       `key:"whois_rate" default:"1000" limits:"0.1..1000000" help:"Addresses in WHOIS requests per second."`
+	WhoisRate         float64       `key:"whois_rate" default:"200" limits:"0.1..1000000" help:"Addresses in WHOIS requests per second."`
 	WhoisBurst        int           `key:"whois_burst" default:"5000" limits:"1..1000000" help:"Burst."`
 	EchoRate          float64       `key:"echo_rate" default:"6" limits:"0.1..1000000" help:"ECHOs per second."`
 	EchoBurst         int           `key:"echo_burst" default:"12" limits:"1..1000000" help:"Burst."`
@@ -175,8 +175,8 @@ type RelayConfig struct {
 // MulticastConfig limits the state of multicast groups.
 type MulticastConfig struct {
 	GroupsPerPeer int     `key:"groups_per_peer" default:"1024" limits:"1..1048576" help:"Groups that one device may subscribe to."`
-	GatherMax     int     `key:"gather_max" default:"255" limits:"1..255" help:"Addresses in one answer to a GATHER."`
-	GatherRate    float64 `key:"gather_rate" default:"2000" limits:"0.1..1000000" help:"GATHERs per second and device."`
+	GatherMax     int     `key:"gather_max" default:"234" limits:"1..255" help:"Addresses in one answer to a GATHER. More than 234 do not fit into an IPv6 packet of 1,280 bytes."`
+	GatherRate    float64 `key:"gather_rate" default:"2000" limits:"0.1..1000000" help:"GATHERs per second and device. Every 8 addresses in an answer count as one more."`
 	GatherBurst   int     `key:"gather_burst" default:"10000" limits:"1..1000000" help:"Burst."`
 }
 
