@@ -77,7 +77,7 @@ func (c *decision) alertAt(began int64, h horizon) int64 {
 	}
 	since := c.silentSince(c.next, began)
 	unheard := max(0, h.lastOutage.To-max(h.lastOutage.From, since))
-	return max(since+unheard+c.Watch, h.disturbed+OnlineFor)
+	return max(since+unheard+c.Watch, h.disturbed+OnlineFor, h.outageUnclearUntil(c.Device, since))
 }
 
 // announce begins or ends the alerts of some devices.

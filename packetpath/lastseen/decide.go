@@ -82,6 +82,7 @@ func (t *Tracker) Decide(p *Poll, ledger Ledger) (routine, urgent []record.Recor
 	deafSince := t.deafSince
 	t.noteHearing(p)
 	h, next := t.horizon(p.Now), ledger
+	h.lastHeard = lastHeardIn(p)
 	t.noteHeldAlerts(p, h)
 	next.Until, next.Gaps = p.Now, ledger.gapsAt(p.Now)
 	if deafSince != 0 && p.Now-deafSince >= shortestGap {

@@ -47,7 +47,8 @@ func (d *Device) from() netip.Addr { return d.Last.Or(d.Logged.Details).From }
 func (d *Device) mayBeOnline() bool { return d.Logged.Online || d.Last.At > d.Logged.At }
 
 // isOwnOutage reports whether the last devices that the cluster has heard fell silent together, at several sites. If they were all at one
-// site, that site may have lost its power, and the operator needs the alert.
+// site, that site may have lost its power, and the operator needs the alert. Private addresses do not count, because one site may have
+// several ranges of them.
 func isOwnOutage(devices []Device, h Hearing) bool {
 	var lost []*Device
 	latest, isRecorded := int64(0), true
@@ -63,7 +64,7 @@ func isOwnOutage(devices []Device, h Hearing) bool {
 	sites := map[bool]netip.Prefix{} // one for each family, because a site may have both
 	for _, d := range lost {
 		isTimeUnknown := d.Logged.Online && d.Last.At == 0
-		if !d.from().IsValid() || (!isTimeUnknown && latest-max(d.Last.At, d.Logged.At) >= OnlineFor) {
+		if !isPublic(d.from()) || (!isTimeUnknown && latest-max(d.Last.At, d.Logged.At) >= OnlineFor) {
 			continue
 		}
 		site := siteOf(d.from())
@@ -104,6 +105,32 @@ func (t *Tracker) noteHearing(p *Poll) {
 
 // isDeafTo reports whether an outage of the cluster's uplink explains the silence of a device.
 func (h horizon) isDeafTo(d *Device) bool { return h.isDeaf && !h.hearing.Covers(d.from()) }
+
+// lastHeard holds the time of the latest request of a poll, for each level of hearing that it shows.
+type lastHeard [HearsAll + 1]int64
+
+func lastHeardIn(p *Poll) (last lastHeard) {
+	for i := range p.Devices {
+		s := p.Devices[i].Last
+		level := HearsNobody.With(s, p.Now)
+		last[level] = max(last[level], s.At)
+	}
+	return last
+}
+
+// outageUnclearUntil returns the time before which a device that is silent since some time must not be reported, or 0. An outage of the
+// cluster's uplink shows only after [OnlineFor], and a short watch can end sooner. A request of another device rules it out, if it has come
+// after this device had gone offline.
+func (h horizon) outageUnclearUntil(d *Device, since int64) int64 {
+	last := h.lastHeard[HearsAll]
+	if HearsLocal.Covers(d.from()) {
+		last = max(last, h.lastHeard[HearsLocal])
+	}
+	if last == 0 || last-since >= OnlineFor {
+		return 0
+	}
+	return last + OnlineFor
+}
 
 // NeedsAllDevices reports whether a poll of some devices is about to count one as offline, and cannot show that the cluster would hear it.
 // The caller then polls all devices, and decides with those.

@@ -23,6 +23,7 @@ func TestOutageOfTheUplink(t *testing.T) {
 		"a device in that LAN goes":    {[]string{lan, office, shop, lan}, []int64{10, 5, 5, never}, 0, reported},
 		"another site is heard":        {[]string{office, shop, "192.0.2.7"}, []int64{10, 10, never}, 0, reported},
 		"the only site goes dark":      {[]string{office, "203.0.113.8"}, []int64{10, 10}, 0, reported},
+		"that site has two VLANs":      {[]string{lan, "192.168.2.9"}, []int64{10, 10}, 0, reported},
 		"that site has two families":   {[]string{office, "2001:db8::7"}, []int64{10, 10}, 0, reported},
 		"the other site has left long": {[]string{office, shop}, []int64{10, 6}, 0, reported},
 	} {
@@ -63,6 +64,22 @@ func TestOutageOfTheUplinkIsNotTimeOffline(t *testing.T) {
 		// The leader notices the start and the end of the outage with its polls of all devices.
 		if got := ledger.Silence(&devices[i], cl.now); got < want-5*minute || got > want+5*minute {
 			t.Errorf("device %d is offline for %d minutes, want about %d", i, got/minute, want/minute)
+		}
+	}
+}
+
+// The last requests before an outage are up to a minute apart, or two if one is lost.
+func TestOutageOfTheUplinkWithTheShortestWatch(t *testing.T) {
+	const office, shop, step = "203.0.113.7", "198.51.100.7", 15 * second
+	for _, watches := range [][]int64{{3 * minute, 0, 0, 0}, {3 * minute, 3 * minute, 3 * minute, 3 * minute}} {
+		for outage := int64(10 * minute); outage < 15*minute; outage += step {
+			for _, lostFor := range []int64{0, minute} {
+				cl := newCluster(watches, func(i int, at int64) bool { return at < outage-lostFor || (i > 0 && at < outage) })
+				cl.from = []string{office, shop, shop, shop}
+				if cl.run(30 * minute); len(cl.told) > 0 {
+					t.Errorf("watches %v, outage after %d s, lost requests for %d s: %q", watches, outage/second, lostFor/second, cl.told)
+				}
+			}
 		}
 	}
 }

@@ -96,6 +96,7 @@ type horizon struct {
 	isDeaf     bool // see [horizon.isDeafTo]
 	hearing    Hearing
 	lastOutage Gap
+	lastHeard  lastHeard // set only for a decision
 }
 
 func (t *Tracker) horizon(now int64) horizon {

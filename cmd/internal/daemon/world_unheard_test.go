@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/udp"
@@ -22,12 +23,22 @@ func (l *laptop) loseConfigurations(loses bool) {
 	}
 }
 
-// joinTwoSites adds a watched device, and one in another range of addresses.
+// joinTwoSites adds a watched device, and one in another range of public addresses.
 func (l *lan) joinTwoSites(h *host) []*laptop {
 	l.Helper()
-	watched, far := l.joinWatched(h, network.MinWatch), l.device(h, false)
+	watched, other := l.joinFrom(h, "203.0.113.7"), l.joinFrom(h, "198.51.100.7")
+	to := network.Device{Network: l.id, Address: watched.id.Address, WatchSeconds: uint32(network.MinWatch.Seconds())}
+	l.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceWatch, To: to}}})
+	time.Sleep(time.Minute) // the leader records them
+	return []*laptop{watched, other}
+}
+
+// joinFrom adds a device that has a certain IP address outside the network.
+func (l *lan) joinFrom(h *host, ip string) *laptop {
+	l.Helper()
+	far := l.device(h, false)
 	l.must(far.conn.Close())
-	addr := netip.AddrPortFrom(netip.MustParseAddr("10.1.200.1"), clientPort)
+	addr := netip.AddrPortFrom(netip.MustParseAddr(ip), clientPort)
 	l.place(h.city, false, addr.Addr())
 	conn, err := l.udp.Listen(addr, udp.Options{})
 	l.must(err)
@@ -35,9 +46,8 @@ func (l *lan) joinTwoSites(h *host) []*laptop {
 	far.addr, far.conn, far.out = addr, conn, conn.NewSender(1)
 	far.mu.Unlock()
 	l.ending.Go(func() { far.listen(conn) })
-	other, _ := l.joinAs(far)
-	time.Sleep(time.Minute) // the leader records them
-	return []*laptop{watched, other}
+	d, _ := l.joinAs(far)
+	return d
 }
 
 func (h *host) listsProblem(kind *problem.Kind) bool {
