@@ -269,7 +269,7 @@ func (w *worker) answer(
 	config := w.configure(n, to, seen, q.Time, signer)
 	vl2.AnswerChunks(w.space.chunk, n.ID, update, config, signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
-	w.noteHeld(key, seen, q.Time)
+	w.noteHeld(n, to.record, seen, q.Time)
 	w.noteHopUser(key, &plan, to.routes)
 	w.announceHops(ctx, key, &plan)
 	if to.routes.interim { // devices confirm only pushes

@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -28,6 +29,7 @@ func (c *Controller) Started() bool { return c.started.Load() }
 func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	state := c.view.State()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
+	defer f.asking.Wait()
 	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
 	f.gateways = c.health.Of(state)
 	c.history.advance(routeBasis{f.old, f.gateways})
@@ -90,6 +92,7 @@ type follower struct {
 	gateways   *gateway.HealthTable // that devices were last notified of
 
 	lansChecked time.Time
+	asking      sync.WaitGroup // see [follower.askMembers]
 
 	certificateOffset int64 // of that state
 	clockLead         int64 // of the clock over [wait.Millis], in the last round

@@ -32,6 +32,8 @@ const (
 	spreadRate = 0.1
 	// bulkLasts is how long, in ms, devices remember the revoked devices of a large change that they have never met.
 	bulkLasts = 60_000
+	// spreadsFor is how long, in ms, a revocation counts as new. After that, it can be in a packet only as a reminder.
+	spreadsFor = 10_000
 )
 
 // repeatPauses are the pauses, in ms, before the repetitions of a packet. The second one leaves room for the credentials of services.
@@ -173,16 +175,26 @@ func (l *revocations) roundSize(k rank, nowMS int64) int {
 	return maxRevocations
 }
 
-// noteRound detects bulk work. A client passes a revocation on to all devices that it has heard of, including those that were revoked
-// before, and looks each of them up. So n revocations would cost each device n² packets.
+// noteRound detects bulk work, and decides whether devices may pass a round on. A client passes a revocation on to all devices that it has
+// heard of, including those that were revoked before, and looks each of them up. So n revocations would cost each device n² packets.
+//
+// A small change spreads also during a large one, and also if all members seem to be up. A member may have been cut off a moment ago, and
+// clients do not pass on a revocation that they already have.
 func (l *revocations) noteRound(nowMS int64, round []*revocation) {
-	if round[0].rank != rankSingle || !l.spread.Take(nowMS, len(round), spreadRate, fewDevices) {
+	switch {
+	case round[0].rank != rankSingle:
 		l.bulkUntilMS = nowMS + bulkLasts
+	case !l.spread.Take(nowMS, len(round), spreadRate, fewDevices):
+		l.bulkUntilMS, l.scriptUntilMS = nowMS+bulkLasts, nowMS+bulkLasts
+	case nowMS >= l.scriptUntilMS:
+		for _, r := range round {
+			r.spreadUntilMS = nowMS + spreadsFor
+		}
 	}
 }
 
-// maySpread reports whether devices may pass on a new revocation. l may be nil.
-func (l *revocations) maySpread(nowMS int64) bool { return l != nil && nowMS >= l.bulkUntilMS }
+// maySpread reports whether devices may pass on a revocation.
+func (r *revocation) maySpread(nowMS int64) bool { return nowMS < r.spreadUntilMS }
 
 // takePacket takes the revocations for one packet from the end of a queue.
 func takePacket(queue []*revocation) (packet, rest []*revocation) {
@@ -243,7 +255,8 @@ func (f *follower) revoke(nowMS int64) {
 	inBulk := f.ranker(f.view.State())
 	f.shutOut.rank(inBulk)
 	for id, list := range f.shutOut {
-		list.review(nowMS, inBulk)
+		f.askMembers(id, list, nowMS)
+		list.review(nowMS, inBulk, f.isRunning)
 		round := list.nextRound(nowMS)
 		if len(round) == 0 {
 			continue
@@ -272,7 +285,7 @@ func (f *follower) sendOutbox(to recipientOf, box *outbox) {
 	packet, since := box.next()
 	var signed [][]byte
 	for _, r := range packet {
-		if b := f.sign(r, since != 0 && f.shutOut[r.network].maySpread(wait.Millis())); b != nil {
+		if b := f.sign(r, since != 0 && r.maySpread(wait.Millis())); b != nil {
 			signed = append(signed, b)
 		}
 	}

@@ -6,7 +6,10 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/lastseen"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // Devices read only a few revocations a second without a pause in their traffic, so a large change takes minutes. The order decides
@@ -24,6 +27,9 @@ const (
 
 // fewDevices is the size of the largest change that is not bulk work.
 const fewDevices = 10
+
+// loggedWithin is how long, in seconds, a device counts as running after the log has last seen it.
+const loggedWithin = 300
 
 func sortByRank(list []*revocation) {
 	slices.SortStableFunc(list, func(a, b *revocation) int { return cmp.Compare(a.rank, b.rank) })
@@ -72,19 +78,42 @@ func (s shutOut) rank(inBulk func(*revocation) rank) {
 	}
 }
 
+// sort orders the unsent revocations by rank. In the list for reminders, those of offline devices come first. The others follow by time,
+// because a device that has restarted gets only the end of that list.
 func (l *revocations) sort() {
 	isHeld := func(r *revocation) bool { return r.rank == rankHeld }
 	l.all, l.unsent = slices.DeleteFunc(l.all, isHeld), slices.DeleteFunc(l.unsent, isHeld)
-	sortByRank(l.all)
+	slices.SortStableFunc(l.all, func(a, b *revocation) int {
+		return cmp.Or(cmp.Compare(min(a.rank, rankOnline), min(b.rank, rankOnline)), cmp.Compare(a.noticed, b.noticed))
+	})
 	sortByRank(l.unsent)
 }
 
-// review queues the held revocations whose devices may have a certificate after all. [shutOut.expire] drops the others.
-func (l *revocations) review(nowMS int64, inBulk func(*revocation) rank) {
-	if len(l.held) == 0 || nowMS-l.reviewedMS < revokeEvery {
+// review ranks the revocations that wait again, because their devices may have started meanwhile.
+func (l *revocations) review(nowMS int64, inBulk func(*revocation) rank, isRunning func(*revocation) bool) {
+	if nowMS >= l.reviewedMS && nowMS-l.reviewedMS < revokeEvery {
 		return
 	}
 	l.reviewedMS = nowMS
+	promoted := l.promote(isRunning)
+	if released := l.release(inBulk); promoted || released {
+		l.sort()
+	}
+}
+
+// promote raises the rank of the unsent revocations whose devices are no longer offline. It reports whether there were any.
+func (l *revocations) promote(isRunning func(*revocation) bool) (found bool) {
+	for _, r := range l.unsent {
+		if r.rank == rankOffline && isRunning(r) {
+			r.rank, found = rankOnline, true
+		}
+	}
+	return found
+}
+
+// release queues the held revocations whose devices may have a certificate after all, and reports whether there were any.
+// [shutOut.expire] drops the others.
+func (l *revocations) release(inBulk func(*revocation) rank) bool {
 	queued := len(l.unsent)
 	l.held = slices.DeleteFunc(l.held, func(r *revocation) bool {
 		if r.withdrawn {
@@ -96,16 +125,14 @@ func (l *revocations) review(nowMS int64, inBulk func(*revocation) rank) {
 		}
 		return r.rank != rankHeld
 	})
-	if len(l.unsent) > queued {
-		l.sort()
-	}
+	return len(l.unsent) > queued
 }
 
 // ranker returns the function that ranks the revocations of large changes in a state.
 func (f *follower) ranker(state *fsm.State) func(*revocation) rank {
 	knowsAll := knowsAllRequests(state)
 	return func(r *revocation) rank {
-		if f.root.Reaches(r.device) {
+		if f.isRunning(r) {
 			return rankOnline
 		}
 		_, hasCome := f.presence.memberOf(r.device)
@@ -121,6 +148,45 @@ func (f *follower) ranker(state *fsm.State) func(*revocation) rank {
 		}
 		return rankOffline
 	}
+}
+
+// isRunning reports whether this member or another one has heard the device of a revocation lately. It is cheap enough to be called for
+// thousands of devices each second.
+func (f *follower) isRunning(r *revocation) bool {
+	if f.root.Reaches(r.device) {
+		return true
+	}
+	if d := f.devices.find(deviceKey{r.network, r.device}); d != nil && f.steady()-d.asked.Load() < lastseen.OnlineFor {
+		return true
+	}
+	if seen := f.shutOut[r.network].seen.Load(); seen != nil && (*seen)[r.device].IsOnline(f.date()) {
+		return true
+	}
+	var words table.Words
+	if member, _ := f.presence.memberOf(r.device); member == 0 || !f.view.PeerHot(r.device, &words) {
+		return false
+	}
+	return int64(f.view.State().Seconds())-int64(words.LastSeen()) < loggedWithin
+}
+
+// askMembers collects the requests that other members have got, while revocations of offline devices wait. The log does not show a device
+// that wakes at its old endpoint.
+func (f *follower) askMembers(id vl2.NetworkID, list *revocations, nowMS int64) {
+	const every, lastAddress = 10_000, 1<<(8*vl1.AddressLen) - 1
+	state := f.view.State()
+	n, exists := state.Networks.Network(id)
+	if !exists || len(state.Members) < 2 || firstAbove(list.unsent, rankOffline) == 0 {
+		list.seen.Store(nil)
+		return
+	}
+	if nowMS >= list.askedMS && nowMS-list.askedMS < every {
+		return
+	}
+	list.askedMS = nowMS
+	f.asking.Go(func() {
+		seen, _ := f.presence.Seen(f.ctx, n, 0, lastAddress) // a partial answer helps, too
+		list.seen.Store(&seen)
+	})
 }
 
 // knowsAllRequests reports whether the log has, or is about to get, each device with a valid certificate. A member that is down may be

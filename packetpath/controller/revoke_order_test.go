@@ -41,15 +41,17 @@ func TestOnlyFewRevocationsSpread(t *testing.T) {
 		s, now, got := shutOut{}, int64(someTimeMS), 0
 		for i := range c.changes {
 			for s.revokeRange(1+i*c.size, c.size); len(s[1].unsent) > 0; now += c.everyMS {
-				if round := s[1].nextRound(now); s[1].maySpread(now) {
-					got += len(round)
+				for _, r := range s[1].nextRound(now) {
+					if r.maySpread(now) {
+						got++
+					}
 				}
 			}
 		}
 		now += 2 * bulkLasts
 		s.revokeRange(99_999, 1)
-		if s[1].nextRound(now); got != c.want || !s[1].maySpread(now) {
-			t.Errorf("%s: %d spread, want %d; a later one spreads: %t", name, got, c.want, s[1].maySpread(now))
+		if later := s[1].nextRound(now)[0]; got != c.want || !later.maySpread(now) {
+			t.Errorf("%s: %d spread, want %d; a later one spreads: %t", name, got, c.want, later.maySpread(now))
 		}
 	}
 }
@@ -139,7 +141,7 @@ func TestDevicesThatNeverAskedAreHeld(t *testing.T) {
 		}
 		wantRound := func(nowMS int64, want vl1.Address) {
 			t.Helper()
-			s[id].review(nowMS, inBulk)
+			s[id].review(nowMS, inBulk, func(*revocation) bool { return false })
 			if round := s[id].nextRound(nowMS); len(round) != 1 || round[0].device != want {
 				t.Fatalf("forget %t: a round of %d, want only device %s", change.Forget, len(round), want)
 			}
@@ -171,5 +173,61 @@ func TestWhenTheLogKnowsAllRequests(t *testing.T) {
 		if got := knowsAllRequests(state); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
+	}
+}
+
+// Only other devices can take a revocation to those of a member that is cut off.
+func TestSingleRevocationSpreadsDuringLargeChange(t *testing.T) {
+	s, now := shutOut{}, int64(someTimeMS)
+	s.revokeRange(2, 2000)
+	bulk := s[1].nextRound(now)[0]
+	s.revokeRange(99_999, 1)
+	single := s[1].nextRound(now)[0]
+	if single.device != 99_999 || !single.maySpread(now) || bulk.maySpread(now) {
+		t.Errorf("device %s spreads: %t; the large change spreads: %t", single.device, single.maySpread(now), bulk.maySpread(now))
+	}
+	if single.maySpread(now + askEvery) {
+		t.Error("a reminder spreads")
+	}
+}
+
+func TestFullReminderHasTheLatestRevocations(t *testing.T) {
+	const singles, running, offline = 100, 20, 100
+	s, next := shutOut{}, vl1.Address(1)
+	change := func(size int, k rank) {
+		for range size {
+			s.add(1, next, 1, int64(next))
+			next++
+		}
+		s.rank(func(*revocation) rank { return k })
+		s[1].unsent = nil
+	}
+	for range singles {
+		change(1, rankSingle)
+	}
+	change(running, rankOnline)
+	change(offline, rankOffline)
+	reminded := s[1].toRepeat(false)
+	for i, r := range reminded {
+		if want := vl1.Address(singles + running - i); r.device != want {
+			t.Fatalf("revocation %d is that of device %s, want %s", i, r.device, want)
+		}
+	}
+	if len(reminded) != maxRevocations {
+		t.Errorf("%d revocations, want %d", len(reminded), maxRevocations)
+	}
+}
+
+func TestDeviceThatWakesIsRevokedNext(t *testing.T) {
+	const wakes = 2 // the last one in the queue
+	s := shutOut{}
+	s.revokeRange(wakes, 10_000)
+	s[1].nextRound(someTimeMS)
+	s[1].review(someTimeMS+revokeEvery, nil, func(r *revocation) bool { return r.device == wakes })
+	if round := s[1].nextRound(someTimeMS + revokeEvery); len(round) != 1 || round[0].device != wakes {
+		t.Errorf("the next round has %d revocations, want only that of the device that has woken", len(round))
+	}
+	if first := s[1].toRepeat(false)[0]; first.device != wakes {
+		t.Errorf("a reminder begins with device %s", first.device)
 	}
 }

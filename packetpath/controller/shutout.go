@@ -3,10 +3,12 @@ package controller
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -21,7 +23,7 @@ type shutOut map[vl2.NetworkID]*revocations
 // revocations are those of one network.
 type revocations struct {
 	byDevice map[vl1.Address]*revocation
-	all      []*revocation // by rank, and then the oldest first
+	all      []*revocation // see [revocations.sort]
 	unsent   []*revocation // the last one is sent first
 	unranked []*revocation // see [shutOut.rank]
 	held     []*revocation // these are not in all or unsent: see [revocations.review]
@@ -30,10 +32,15 @@ type revocations struct {
 	// Times are those of [wait.Millis].
 	sentMS     [rankSingle + 1]int64 // when the last round of each rank was sent
 	reviewedMS int64
+	askedMS    int64
 	turns      [2]int // of the next reminder among the urgent revocations, and among the others
 
 	spread      packetpath.Bucket // see [revocations.noteRound]
 	bulkUntilMS int64
+	// scriptUntilMS is the time until which no revocation spreads, because too many small changes have followed each other.
+	scriptUntilMS int64
+
+	seen atomic.Pointer[netadmin.Observations] // nil: none; another goroutine sets it: see [follower.askMembers]
 }
 
 // revocation voids the certificates of membership of one device. Times are in ms, as certificates count them.
@@ -47,6 +54,8 @@ type revocation struct {
 	rank      rank
 	hadKey    bool // it replaces the revocation of a device that had asked
 	keyless   bool // the device has never asked for the network, as far as the log shows
+
+	spreadUntilMS int64 // of [wait.Millis]: see [revocation.maySpread]
 
 	spreading, plain []byte // signed, or nil: see [Controller.sign]
 }

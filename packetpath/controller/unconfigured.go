@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
 )
@@ -48,12 +49,13 @@ func (r *repeatedRequests) areUnanswered(now int64) bool {
 	return r.lost >= lostAnswers && r.last-r.first >= lostFor && now-r.last <= repeatedWithin
 }
 
-// noteHeld records which configuration an answered request has named.
-func (c *Controller) noteHeld(k deviceKey, seen *device, held int64) {
+// noteHeld records which configuration an answered request has named. Anybody can join a public network and repeat a request, so a device
+// there becomes a problem only if an operator has changed it.
+func (c *Controller) noteHeld(n *network.Entry, d *network.Device, seen *device, held int64) {
 	now := c.steady()
 	seen.repeated.note(held, now)
-	if seen.repeated.areUnanswered(now) {
-		c.stuck.Store(k, seen)
+	if (!n.Public || d.Edited) && seen.repeated.areUnanswered(now) {
+		c.stuck.Store(deviceKey{d.Network, d.Address}, seen)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/netadmin"
 )
 
@@ -41,6 +42,22 @@ func TestOnlyMembersOfLevel7ReportUnconfiguredDevices(t *testing.T) {
 		got := maps.Collect(format.decode(format.append(b, 2, netadmin.Observation{})))
 		if len(got) != 2 || got[1].Unconfigured != want || got[1].System != system || got[2].Unconfigured {
 			t.Errorf("level %d: %+v", level, got)
+		}
+	}
+}
+
+func TestStrangerInPublicNetworkIsNoProblem(t *testing.T) {
+	for name, c := range map[string]struct{ public, edited, want bool }{
+		"a private network":     {false, false, true},
+		"a stranger":            {true, false, false},
+		"an operator named one": {true, true, true},
+	} {
+		controller, seen := withLog(t), &device{}
+		now := controller.steady()
+		seen.repeated.first, seen.repeated.last, seen.repeated.lost = now-lostFor, now, lostAnswers
+		controller.noteHeld(&network.Entry{Network: &network.Network{Public: c.public}}, &network.Device{Edited: c.edited}, seen, 0)
+		if got := len(controller.unconfiguredDevices()) > 0; got != c.want {
+			t.Errorf("%s: reported: %t", name, got)
 		}
 	}
 }

@@ -2,10 +2,14 @@ package daemon
 
 import (
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // useSecondPort makes a device send from another port until its member prefers that one. end closes it, as a restart of the client does.
@@ -71,4 +75,38 @@ func TestRevocationAfterRestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A laptop is blocked in its sleep, with thousands of offline devices. It wakes at another member than that of the device that stays.
+func TestBlockedDeviceThatWakesIsOutSoon(t *testing.T) {
+	inLAN(t, 2, func(l *lan) {
+		all := l.joinAt(l.hosts[0], l.hosts[1])
+		stays, sleeper := all[0], all[1]
+		sleeper.unplugged.Store(true)
+		var asked network.AskedDevices
+		var admit network.DeviceChanges
+		block := network.DeviceChanges{sleeper.authorized(false)}
+		for a := vl1.Address(0xfe00000001); len(asked) < 3000; a++ {
+			asked = append(asked, network.Asked{Network: l.id, Device: vl1.Identity{Address: a}})
+			change := network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: l.id, Address: a}}
+			block = append(block, change)
+			change.To.Authorized = true
+			admit = append(admit, change)
+		}
+		l.changeAt(l.hosts[0], admit...)
+		for part := range slices.Chunk(asked, network.MaxDeviceChanges) {
+			_, err := l.hosts[0].running().cluster.Log.Propose(l.ctx, fsm.Asked{AskedDevices: part})
+			l.must(err)
+		}
+		time.Sleep(15 * time.Minute)
+		l.changeAt(l.hosts[0], block...)
+		time.Sleep(5 * time.Second)
+		if !stays.accepts(sleeper) {
+			t.Fatal("the revocation of the sleeping device has not waited")
+		}
+		sleeper.unplugged.Store(false)
+		sleeper.ask(askHello, nil)
+		sleeper.renew()
+		l.until("the device that has woken is refused", 15*time.Second, func() bool { return !stays.accepts(sleeper) })
+	})
 }
