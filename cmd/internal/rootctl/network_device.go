@@ -128,7 +128,8 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 		Use:        "deauthorize NETWORK DEVICE...",
 		SuggestFor: []string{"block"},
 		Short:      "Block devices: revoke their access to a network",
-		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them at once. " +
+		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them within 3 seconds. " +
+			"More than 60 running devices take longer, about a minute for each 1,000. " +
 			"They keep their names and addresses, in case you authorize them again. " +
 			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
 			"A public network keeps nobody out, so deauthorize is refused there.",
@@ -141,6 +142,7 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			e.noteSlowRevocations(countWithAccess(result.DevicesBefore))
 			before := devicesBefore(result)
 			return e.printDevices(result.Devices, func(d *admin.Device) string {
 				if was := before[d.Address]; was.Created.IsZero() {
@@ -151,6 +153,24 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 				return "blocked"
 			})
 		},
+	}
+}
+
+func countWithAccess(devices []admin.Device) (n int) {
+	for i := range devices {
+		if devices[i].Authorized {
+			n++
+		}
+	}
+	return n
+}
+
+// noteSlowRevocations warns that a command has returned before all the devices that it has revoked are out.
+func (e *env) noteSlowRevocations(revoked int) {
+	const inOnePacket = 60
+	if revoked > inOnePacket {
+		e.note("warning: the other devices may still accept some of these: clients check revocations slowly, " +
+			"so they get about 1,000 a minute, those of running devices first")
 	}
 }
 

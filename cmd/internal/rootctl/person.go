@@ -64,6 +64,7 @@ func newPersonShutOut(e *env) *cobra.Command {
 			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialPerson, Name: q.Name}, cascade, nil)
 			return e.print(shutOutPerson{p, children}, err, func() {
 				e.printf("%s is blocked, with %s\n", p.Name, plural(p.Devices, "device", "devices"))
+				e.noteSlowRevocations(p.Devices)
 				if p.Subject == "" {
 					e.note("warning: rootd knows no account with this name, so the person could sign in under another; disable them at the provider")
 				}
