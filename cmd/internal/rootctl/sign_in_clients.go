@@ -43,10 +43,10 @@ func (e *env) noteClientsWithoutLink(ctx context.Context, s *admin.SignInStatus)
 					names = append(names, cmp.Or(d.Name, d.Address.String()))
 				}
 			}
-			q.Page = page.Next
-			if q.Page == "" {
+			if page.Next == "" || page.Next == q.Page { // a server that repeats a page must not make the command hang
 				break
 			}
+			q.Page = page.Next
 		}
 	}
 	if len(names) == 0 {
