@@ -322,18 +322,19 @@ func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
 	}
 }
 
-// giveUp treats a path on which a device has not answered as broken. No check of that path follows, so its partners are told here.
+// giveUp treats a path on which a device has not answered as broken. No check of that path follows, so this does what a check would.
 func (r *resetter) giveUp(a *deviceReset, at *path) {
-	w := r.w
+	w, s := r.w, a.s
 	if w.isBehind() {
 		return
 	}
-	isNews := !at.unanswered() && a.offered == nil && !at.tcp
+	isNews := a.offered == nil && w.mayDoubt(s, at) && w.attachedHere(s, !at.addr.Addr().Is4())
 	at.missed.Store(max(at.missed.Load(), doubtAfter))
 	r.abortStalled(at)
 	r.passToOtherFamily(a)
-	if isNews && a.Reason() == reset.OtherRootAsked { // two roots miss it, so the cause is not at this member
-		w.reportToPartners(reset.PeerSilent, a.s)
+	if isNews {
+		w.revoke(s.id.Address)
+		w.resetElsewhere(s, at)
 	}
 }
 

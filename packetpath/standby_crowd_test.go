@@ -96,7 +96,8 @@ func TestAStandbyWaitsForALateFailover(t *testing.T) {
 		c.near = l.nodes[1].V4
 		c.live(4 * time.Minute)
 		echoes := c.echoes
-		if c.live(time.Minute); c.echoes == echoes {
+		c.live(time.Minute)
+		if c.echoes == echoes {
 			t.Error("the standby no longer keeps the NAT open")
 		}
 	})

@@ -8,7 +8,8 @@ func TestFullDiskIsNotReportedAsUnknown(t *testing.T) {
 	if free, err := freeSpace(s.path); err != nil || free != 0 {
 		t.Skipf("/proc has %d free bytes: %v", free, err)
 	}
-	if s.measure(); s.free.Load() == 0 {
+	s.measure()
+	if s.free.Load() == 0 {
 		t.Error("a full disk is reported as 0, which means unknown")
 	}
 }

@@ -151,7 +151,8 @@ func TestDevicesThatNeverAskedAreHeld(t *testing.T) {
 		s.expire(at(10_000))
 		hasCome = turnsUp
 		wantRound(2*someTimeMS, turnsUp)
-		if s.expire(at(70_000)); len(s[id].byDevice) != 2 {
+		s.expire(at(70_000))
+		if len(s[id].byDevice) != 2 {
 			t.Errorf("forget %t: %d revocations stay, want 2", change.Forget, len(s[id].byDevice))
 		}
 	}

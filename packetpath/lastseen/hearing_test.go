@@ -53,10 +53,12 @@ func TestOutageOfTheUplinkIsNotTimeOffline(t *testing.T) {
 		return at < hour || (i < 2 && at < 2*hour) || (i == 1 && at >= end)
 	})
 	cl.from = []string{"203.0.113.7", "198.51.100.7", "192.0.2.7"}
-	if cl.run(end + 55*minute); len(cl.told) > 0 {
+	cl.run(end + 55*minute)
+	if len(cl.told) > 0 {
 		t.Errorf("the outage has counted for the watch: %q", cl.told)
 	}
-	if cl.run(15 * minute); len(cl.told) != 1 {
+	cl.run(15 * minute)
+	if len(cl.told) != 1 {
 		t.Errorf("notices: %q, want one an hour after the outage", cl.told)
 	}
 	ledger, devices := ReadLedger(cl.records), cl.poll(true).Devices
@@ -76,7 +78,8 @@ func TestOutageOfTheUplinkWithTheShortestWatch(t *testing.T) {
 			for _, lostFor := range []int64{0, minute} {
 				cl := newCluster(watches, func(i int, at int64) bool { return at < outage-lostFor || (i > 0 && at < outage) })
 				cl.from = []string{office, shop, shop, shop}
-				if cl.run(30 * minute); len(cl.told) > 0 {
+				cl.run(30 * minute)
+				if len(cl.told) > 0 {
 					t.Errorf("watches %v, outage after %d s, lost requests for %d s: %q", watches, outage/second, lostFor/second, cl.told)
 				}
 			}

@@ -134,11 +134,13 @@ func TestUndoKeepsWhatAnotherNetworkNeeds(t *testing.T) {
 			t.Errorf("the first network has lost its %s: %s", shared, said)
 		}
 		d.write("stopped", "")
-		if d.undo(first); !isInstalled() {
+		d.undo(first)
+		if !isInstalled() {
 			t.Errorf("the %s is gone, although ZeroTier could not list its networks", shared)
 		}
 		d.remove("stopped")
-		if d.undo(first); isInstalled() {
+		d.undo(first)
+		if isInstalled() {
 			t.Errorf("the %s stays after the last network", shared)
 		}
 	}

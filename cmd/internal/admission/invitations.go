@@ -184,7 +184,8 @@ func addCommands(made *admin.NewInvitation, links []install.Link) {
 	var omitted int
 	made.Link = links[0].URL
 	made.PowerShell, _ = install.PowerShellLine(links) // it has room for the largest planet
-	if made.Shell, omitted = install.ShellLine(links); omitted > 0 {
+	made.Shell, omitted = install.ShellLine(links)
+	if omitted > 0 {
 		const note = "the command for Linux leaves out %d of the members' addresses, because the shell of OpenWrt takes only 510 characters"
 		made.Notes = append(made.Notes, fmt.Sprintf(note, omitted))
 	}

@@ -209,7 +209,7 @@ func endpointStages() map[*problem.Kind]stage {
 		problem.AddressLost:          injected(needsMachine),
 		problem.ListenAddressMissing: injected(needsMachine),
 		problem.CannotRelay:          withoutRelays(func(f *twoRoots) *world { return f.world }, problem.CannotRelay),
-		problem.MemberOverloaded:     injected("it needs a crowd, as in TestOverloadDoesNotSpread"),
+		problem.MemberOverloaded:     injected("it needs a crowd, as in TestOverloadEnds"),
 		problem.StandbysMissing:      injected("it needs a crowd, as in TestLackOfStandbysIsReported"),
 		problem.DeviceTableFull: causedAlone(func(l *lan) {
 			l.join(l.hosts[0])

@@ -61,6 +61,31 @@ func TestTrialDealsEachKindOfFault(t *testing.T) {
 	})
 }
 
+// A crowd comes at once to members that have a fortieth of a core. They lose packets. If they took that for broken paths, their resets
+// would keep them overloaded for good, and the trial would not begin.
+func TestOverloadEnds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts thousands of devices")
+	}
+	s := scenario.Default()
+	s.Users, s.Crowd, s.Cores = 2, 5_000, 0.025
+	inTrial(t, s, t.Output(), func(tr *trial) {
+		dropped := uint64(0)
+		for _, server := range tr.servers {
+			l := server.host.running()
+			for _, socket := range l.root.Stats().Sockets {
+				dropped += socket.Overflowed
+			}
+			if epoch := l.cluster.Epoch(); epoch != server.firstEpoch {
+				t.Errorf("%s has gone from epoch %d to %d", server.Name, server.firstEpoch, epoch)
+			}
+		}
+		if dropped == 0 {
+			t.Error("no member was overloaded")
+		}
+	})
+}
+
 // trial is a world for the faults of package faults.
 type trial struct {
 	*faults.Trial
@@ -86,8 +111,9 @@ type site struct {
 // server is a member of a trial.
 type server struct {
 	*faults.Member
-	site site
-	host *host
+	site       site
+	host       *host
+	firstEpoch uint16 // before any device has started
 
 	// The lock of the trial guards these.
 	started    time.Time
@@ -154,6 +180,7 @@ func (tr *trial) startServers() {
 	}
 	fleet.settleIn(cities[faults.Alice], cities[faults.Bob])
 	for i, h := range slices.Concat(fleet.hosts, fleet.bob.hosts) {
+		tr.servers[i].firstEpoch = h.running().cluster.Epoch()
 		tr.Change(func() { tr.servers[i].host, tr.servers[i].State.Down = h, false })
 	}
 	for _, w := range worlds {
