@@ -74,7 +74,7 @@ func TestLongAnswersToGathersAreLimited(t *testing.T) {
 			c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), all))
 			synctest.Wait()
 		}
-		sent := int(l.count(packetpath.GatherAnswered)) * size
+		sent := l.count(packetpath.GatherAnswered) * size
 		if sent > limits.GatherBurst*emptyAnswer || l.count(packetpath.GatherLimited) == 0 {
 			t.Errorf("%d requests have caused %d bytes, more than a burst of short answers", requests, sent)
 		}

@@ -1,6 +1,8 @@
 package packetpath
 
 import (
+	"time"
+
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 )
@@ -19,6 +21,8 @@ const (
 type loadMeter struct {
 	lookedMs          int64 // 0: the last tick has not looked
 	dropped, received uint64
+	wasFilled         bool // datagrams were waiting
+	stalledMs         int64
 }
 
 // adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
@@ -42,8 +46,11 @@ func (w *worker) adjustPace(m *loadMeter) {
 	if m.lookedMs != 0 {
 		load.Loss = lossShare(dropped-min(dropped, m.dropped), received-m.received, capacity)
 		load.IsLate = w.now-m.lookedMs > lateTick
+		if m.wasFilled && load.Fill > 0 && received == m.received {
+			load.StalledMs = m.stalledMs + w.now - m.lookedMs
+		}
 	}
-	*m = loadMeter{lookedMs: w.now, dropped: dropped, received: received}
+	*m = loadMeter{lookedMs: w.now, dropped: dropped, received: received, wasFilled: load.Fill > 0, stalledMs: load.StalledMs}
 	r.pacer.Adjust(load, w.now)
 }
 
@@ -93,8 +100,10 @@ func (w *worker) excuseMissedEcho(at *path) {
 	}
 }
 
-// IsBehind reports whether this member has lost packets in the last seconds, because it read them too slowly.
-func (r *Root) IsBehind() bool { return r.pacer.IsBehind(r.clock()) }
+// WasBehind reports whether this member has lost packets within a time, because it read them too slowly.
+func (r *Root) WasBehind(within time.Duration) bool {
+	return r.pacer.IsBehind(r.clock() - within.Milliseconds())
+}
 
 // IsOverloaded reports whether this member has been behind for many seconds within the last minute.
 func (r *Root) IsOverloaded() bool { return r.pacer.IsOverloaded(r.clock()) }

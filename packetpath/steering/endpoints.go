@@ -149,8 +149,8 @@ func (c *endpointChecker) check(ctx context.Context) {
 	if ctx.Err() != nil || c.cluster.Fenced() || c.cluster.Epoch() != epoch {
 		return // this member may have been silent on purpose
 	}
-	if c.root.IsBehind() {
-		return // it may have lost the probes and the answers by itself
+	if c.root.WasBehind(recheck) {
+		return // it may have lost the probes and the answers by itself, and NATs may have closed meanwhile
 	}
 	silent := map[netip.AddrPort][]vl1.Address{}
 	noneIsOpen := !anyEndpointOpen(c.cluster.View().State())

@@ -161,16 +161,17 @@ func withoutGlob(word string) string {
 
 // powerShellLoop is [shellLoop] for Windows. It has no double quotes, so that it can be the argument of another command.
 func powerShellLoop(attempts []attempt) string {
-	line := "& { $s = ''; " // without curl.exe, it would run a variable of the user
+	var line strings.Builder
+	line.WriteString("& { $s = ''; ") // without curl.exe, it would run a variable of the user
 	for _, a := range attempts {
 		curl := "curl.exe -gfsSy9 --connect-timeout 5 " + Link{Pin: a.pin}.options()
 		const ifWhole = "; if ($LASTEXITCODE -eq 0) { return $s }"
 		if len(a.hosts) == 1 {
-			line += fmt.Sprintf("$s = %s'%s'%s; ", curl, a.url(a.hosts[0], "ps1"), ifWhole)
+			fmt.Fprintf(&line, "$s = %s'%s'%s; ", curl, a.url(a.hosts[0], "ps1"), ifWhole)
 			continue
 		}
 		const loop = "foreach ($h in '%s') { $s = %s('%s' -f $h)%s }; "
-		line += fmt.Sprintf(loop, strings.Join(a.hosts, "','"), curl, a.url("{0}", "ps1"), ifWhole)
+		fmt.Fprintf(&line, loop, strings.Join(a.hosts, "','"), curl, a.url("{0}", "ps1"), ifWhole)
 	}
-	return line + "throw 'No server could be reached. Nothing was changed.' } | Out-String | Invoke-Expression"
+	return line.String() + "throw 'No server could be reached. Nothing was changed.' } | Out-String | Invoke-Expression"
 }
