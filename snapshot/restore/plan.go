@@ -115,16 +115,20 @@ func (e *Evidence) laterThan(base *Copy, copies []Copy) (all []Later) {
 		isCovered := slices.ContainsFunc(all, func(known Later) bool { return !c.hasChangesBeyond(known.Copy) })
 		if !isCovered {
 			all = slices.DeleteFunc(all, func(known Later) bool { return !known.hasChangesBeyond(c) })
-			all = append(all, Later{Copy: c, Continues: !base.hasChangesBeyond(c)})
+			all = append(all, Later{Copy: c, Continues: c.epoch().Compare(base.epoch()) >= 0 && !base.hasChangesBeyond(c)})
 		}
 	}
 	return all
 }
 
-// mayFollow reports whether a copy counts as evidence of what came after another. One of an earlier epoch does not: the restore that ended
-// that epoch has dealt with it.
+// mayFollow reports whether a copy counts as evidence of what came after another. The restore that ended an earlier epoch has dealt
+// with its changes, unless that epoch has made more of them afterwards.
 func (c *Copy) mayFollow(base *Copy) bool {
-	return c.State != nil && !c.Ended && c.epoch().Compare(base.epoch()) >= 0
+	if c.State == nil || c.Ended {
+		return false
+	}
+	restored := time.UnixMilli(base.epoch().Began()).Add(time.Second) // an epoch has only the second in which it began
+	return c.epoch().Compare(base.epoch()) >= 0 || cluster.LastChange(c.State).After(restored)
 }
 
 // unknown names what may have changes that no copy shows.

@@ -104,6 +104,11 @@ func TestDecide(t *testing.T) {
 		c.do(&fsm.NewEpoch{Epoch: epoch, ID: 9, Name: "new", Address: "127.0.0.1:9", KeyHash: fsm.KeyHash{9}})
 		return c
 	}
+	restoredIn := func(d time.Duration) restore.Copy {
+		c := base.fork()
+		c.do(&fsm.NewEpoch{Epoch: pki.Epoch{}.Next(time.Now().Add(d)), ID: 9, Name: "new", Address: "127.0.0.1:9", KeyHash: fsm.KeyHash{9}})
+		return c.copyAt("new")
+	}
 	old, ended := base.copyAt("old"), base.fork().shutOut(1)
 	store := ended.copyAt("store")
 	lost, staysOut := words{"shut out 0000000001"}, words{"device 0000000001 in lan"}
@@ -190,8 +195,12 @@ func TestDecide(t *testing.T) {
 			want:     outcome{Takes: "old"},
 		},
 		"an earlier epoch does not count": {
-			Evidence: restore.Evidence{Way: empty, Source: inNextEpoch(base.fork()).copyAt("new"), Copies: copies{store}},
+			Evidence: restore.Evidence{Way: empty, Source: restoredIn(time.Hour), Copies: copies{store}},
 			want:     outcome{Takes: "new"},
+		},
+		"unless it has made changes after the restore": {
+			Evidence: restore.Evidence{Way: empty, Intent: file, Source: restoredIn(-time.Hour), Copies: copies{store}},
+			want:     outcome{Takes: "new", Lost: lost, StaysEnded: staysOut},
 		},
 
 		"a moment keeps a device out": {

@@ -392,7 +392,15 @@ func (d *disasters) rejoin(c *container) {
 	}
 	var token admin.NewToken
 	at.mustRootctl(&token, "token", "create")
-	c.mustRootctl(nil, append([]string{"join", token.Text}, c.machineFlags()...)...)
+	join := append([]string{"join", token.Text}, c.machineFlags()...)
+	complaint := c.rootctl(join...).complaint()
+	if strings.Contains(complaint, "if a member has just failed, wait") {
+		time.Sleep(state.Settings.MemberDownAfter + operatorPatience)
+		complaint = c.rootctl(join...).complaint()
+	}
+	if complaint != "" {
+		d.Fatalf("%s cannot join: %s", c.name, complaint)
+	}
 	c.switchOn()
 	d.until(c.name+" is up", time.Minute, func() bool { return c.confirmedState() != nil })
 }

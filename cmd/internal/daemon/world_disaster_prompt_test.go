@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -88,7 +89,11 @@ func (d *disasters) checkAgreed(with *dialogue, p *restore.Plan, others []restor
 		return
 	}
 	if len(p.Lost) > 0 {
-		with.wantShown(p.Lost[len(p.Lost)-1].What)
+		const listed = 20 // the screen counts the rest
+		with.wantShown(p.Lost[min(len(p.Lost), listed)-1].What)
+		if p.LostCount > listed {
+			with.wantShown(fmt.Sprintf("and %d more", p.LostCount-listed))
+		}
 	}
 	for _, c := range with.running {
 		isMissed := func(o restore.Other) bool { return o.Address == c.address() && !o.Alive }
