@@ -245,6 +245,9 @@ func (w *worker) rendezvous(to *session, at *path, about vl1.Address, where neti
 		return
 	}
 	p := vl1.AppendRendezvous(w.packet(to.id.Address, vl1.VerbRendezvous), vl1.Rendezvous{Peer: about, Endpoint: where})
+	if at.unanswered() || w.root.isClosedFor(at) { // a direct packet would bring the client back to a path that only receives
+		p.SetHops(1)
+	}
 	w.seal(at.origin, to, p)
 }
 

@@ -87,3 +87,23 @@ func TestPartnersAreResetWhenAResetGetsNoAnswer(t *testing.T) {
 		}
 	})
 }
+
+// A firewall may drop only what comes in. The client would return to such a path with any direct packet on it.
+func TestIntroductionRevivesNoBrokenPath(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		silent, other := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000"))
+		other.liveWithPulse(time.Minute)
+		silent.ignoredHellos()
+		other.raw(frame(other.client, silent.client, 0))
+		silent.mute = true
+		for p := silent.next(); p != nil; p = silent.next() {
+			if p.Source() == silent.Root.Address && p.Verb() == vl1.VerbRendezvous {
+				if p.Hops() == 0 {
+					t.Error("the introduction is a direct packet")
+				}
+				return
+			}
+		}
+		t.Error("no introduction")
+	})
+}
