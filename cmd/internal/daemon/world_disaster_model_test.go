@@ -36,6 +36,7 @@ type acknowledged struct {
 	what   string
 	device vl1.Address
 	ended  time.Time
+	epoch  pki.Epoch // in which it was made
 	// isBack reports whether a state allows what the change has ended; nil: it has ended nothing.
 	isBack func(*fsm.State) bool
 	name   string // of that thing in a plan
@@ -195,6 +196,10 @@ func (d *disasters) checkServing(at *container, s *fsm.State) {
 	for _, c := range d.model.changes {
 		switch {
 		case !c.current:
+		case !d.has(s, c) && c.epoch.Compare(s.Cluster.Epoch) > 0:
+			// The restored cluster is gone, and the one that it had replaced serves again. That one has never had the change.
+			c.current = false
+			d.model.counts["changes of a restored cluster that is gone"]++
 		case !d.has(s, c):
 			d.Errorf("%s has lost %q without a restore", at.name, c.what)
 		case c.isBack != nil && c.isBack(s):

@@ -229,6 +229,7 @@ func (d *disasters) work(at *container) {
 	for range 2 + d.IntN(2) {
 		d.devices++
 		c := &acknowledged{device: vl1.Address(0xaa00000000 + d.devices), current: true}
+		c.epoch = at.running().cluster.View().State().Cluster.Epoch
 		err := d.giveOrEnd(at, c)
 		if err == nil {
 			_, err = d.setAuthorized(at, c.device, true)
