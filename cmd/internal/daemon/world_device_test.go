@@ -94,7 +94,8 @@ func (w *world) device(h *host, v6 bool) *device {
 		w.Fatal(err)
 	}
 	d.out = d.conn.NewSender(1)
-	w.ending.Go(func() { d.listen(d.conn) })
+	first := d.conn // a test may give the device another socket
+	w.ending.Go(func() { d.listen(first) })
 	w.closers = append(w.closers, func() { _ = d.conn.Close() })
 	return d
 }
