@@ -218,6 +218,20 @@ func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload 
 	return m.push(controller, device, func() vl1.Packet { return append(m.w.packetFrom(controller, device, verb), payload...) })
 }
 
+// PushWithID is [Messenger.Push], and returns the ID that the device sees on the packet. The packet leaves with a later call or with Flush,
+// so the caller can prepare for an answer. It sends nothing to a device of the upstream.
+func (m *Messenger) PushWithID(controller, device vl1.Address, verb vl1.Verb, payload []byte) (id uint64, ok bool) {
+	var p vl1.Packet
+	build := func() vl1.Packet {
+		p = append(m.w.packetFrom(controller, device, verb), payload...)
+		return p
+	}
+	if m.w.root.upstreamOf(device) != nil || !m.push(controller, device, build) {
+		return 0, false
+	}
+	return p.ID(), true // it is sealed in place, and AES replaces the ID
+}
+
 // IsElsewhere reports whether the requests of a device go to another member, as far as the log shows. Push may still reach the device,
 // because a client answers its former member, too.
 func (m *Messenger) IsElsewhere(device vl1.Address) bool {

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"iter"
 	"strings"
+	"unique"
 
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -64,6 +65,7 @@ func (r Record) hashed() *Record {
 		b = append(binary.BigEndian.AppendUint32(b, uint32(len(text))), text...)
 	}
 	sum := sha256.Sum256(b)
+	r.Collection = unique.Make(r.Collection).Value() // millions of records can share it
 	r.version = Version{binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:])}
 	r.priority = maphash.Comparable(prioritySeed, [2]string{r.Collection, r.Key})
 	return &r

@@ -2,6 +2,8 @@ package controller
 
 import (
 	"crypto/sha512"
+	"encoding/binary"
+	"math/bits"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
@@ -11,20 +13,24 @@ import (
 // certificates caches the last certificates that this member signed for a device. Signing costs more than the rest of an answer, and devices
 // ask once a minute. So they get the same certificates again while these are fresh.
 //
-// Only the signatures are kept. Each contains the hash of what it signs, so a changed certificate finds no match. Then all certificates are
-// signed again, with a later time.
+// Only the signatures are kept. A changed certificate finds no match among them. Then all certificates are signed again, with a later time.
+// Tags are the exception, because a policy changes them for all devices at once: only the new ones are signed.
 type certificates struct {
-	time            int64 // of issue, ms
+	signatures      []signature
+	time            int64 // of issue, ms; a tag may be later
 	membership      membershipTimes
 	network, device uint64 // revisions at the time of signing
-	signatures      []vl1.Signature
 }
 
-// Limits of this cache. A signature has 96 bytes.
-const (
-	maxSignatures    = 16        // per device; a device without tags and capabilities needs two
-	maxAllSignatures = 2_000_000 // of all devices
-)
+// signature is a [vl1.Signature] without the hash of the message, which is cheap to compute.
+type signature struct {
+	ed25519 [64]byte
+	subject uint64 // of a tag: its ID and value; else the start of the hash
+	tagTime int64  // of issue, ms; 0: it is not of a tag
+}
+
+// maxSignatures limits the cache of one device. A device without tags and capabilities needs two.
+const maxSignatures = 64
 
 // maxAge returns how old certificates may get. Two devices accept each other only if their certificates were issued within the window, so
 // part of it is reserved for outages. The age differs between devices, to spread the renewals.
@@ -60,7 +66,7 @@ func (t *deviceTable) keep(d *device, c *certificates) {
 			return // another goroutine signed newer ones
 		}
 		more := int64(c.size() - old.size())
-		if more > 0 && t.signatures.Load()+more > maxAllSignatures {
+		if more > 0 && t.signatures.Load()+more > t.maxAllSignatures() {
 			c, more = nil, int64(-old.size())
 		}
 		if d.certificates.CompareAndSwap(old, c) {
@@ -77,33 +83,74 @@ func (c *certificates) size() int {
 	return len(c.signatures)
 }
 
-// cachedSigner returns cached signatures and never signs.
-type cachedSigner struct {
-	made    []vl1.Signature
-	missing bool // a signature was not in the cache
+// cachingSigner signs the certificates of one configuration, and records the signatures for the cache.
+type cachingSigner struct {
+	signer vl2.Signer
+	now    int64       // ms, for new tags
+	old    []signature // nil: everything is signed
+
+	reused  uint64 // a bit for each of old
+	made    []signature
+	missing bool // a certificate other than a tag is not among old, so the configuration is useless
+
+	tag signature // which is being appended; zero: none
 }
 
-func (a *cachedSigner) Sign(msg []byte) (sig vl1.Signature) {
-	h := sha512.Sum512(msg)
-	for i := range a.made {
-		if [32]byte(a.made[i][64:]) == [32]byte(h[:32]) {
-			return a.made[i]
+func (s *cachingSigner) Sign(msg []byte) (sig vl1.Signature) {
+	hash, wanted := sha512.Sum512(msg), s.tag
+	if wanted.tagTime == 0 {
+		wanted.subject = binary.BigEndian.Uint64(hash[:])
+	}
+	for i := range s.old {
+		if s.old[i].subject == wanted.subject && s.old[i].tagTime == wanted.tagTime {
+			s.reused |= 1 << i
+			n := copy(sig[:], s.old[i].ed25519[:])
+			copy(sig[n:], hash[:])
+			return sig
 		}
 	}
-	a.missing = true
+	if s.missing || (s.old != nil && wanted.tagTime == 0) {
+		s.missing = true
+		return sig
+	}
+	sig = s.signer.Sign(msg)
+	copy(wanted.ed25519[:], sig[:])
+	s.made = append(s.made, wanted)
 	return sig
 }
 
-// recordingSigner signs, and records the signatures for the cache.
-type recordingSigner struct {
-	vl2.Signer
-	made []vl1.Signature
+// signedTag returns a tag with the time at which it was first signed. Devices refuse a tag that is older than the last one with its ID.
+func signedTag(issue vl2.Issue, t vl2.Tag, signer vl2.Signer) []byte {
+	s, isCaching := signer.(*cachingSigner)
+	if !isCaching {
+		return vl2.AppendTag(nil, &issue, t, signer)
+	}
+	s.tag = signature{subject: uint64(t.ID)<<32 | uint64(t.Value), tagTime: s.now}
+	defer func() { s.tag = signature{} }()
+	for i := range s.old {
+		if s.old[i].subject == s.tag.subject && s.old[i].tagTime != 0 {
+			s.tag.tagTime = s.old[i].tagTime
+		}
+	}
+	const tagLen = 135
+	issue.Time = s.tag.tagTime
+	return vl2.AppendTag(make([]byte, 0, tagLen), &issue, t, s)
 }
 
-func (f *recordingSigner) Sign(msg []byte) vl1.Signature {
-	sig := f.Signer.Sign(msg)
-	f.made = append(f.made, sig)
-	return sig
+// signatures returns those of the configuration.
+func (s *cachingSigner) signatures() []signature {
+	all := make([]signature, 0, bits.OnesCount64(s.reused)+len(s.made))
+	for i := range s.old {
+		if s.reused&(1<<i) != 0 {
+			all = append(all, s.old[i])
+		}
+	}
+	return append(all, s.made...)
+}
+
+// hasChanged reports whether the configuration has other signatures than the cache.
+func (s *cachingSigner) hasChanged() bool {
+	return len(s.made) > 0 || bits.OnesCount64(s.reused) < len(s.old)
 }
 
 // askEvery is the interval, in ms, at which a configured device repeats its request.
@@ -125,18 +172,18 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 		to.hops = hopConfigOf(n.Network, to.state.Feature(), to.id.Address, c.self.Address)
 	}
 	if old := seen.usable(n, to); old != nil && last {
-		s := &cachedSigner{made: old.signatures}
+		s := &cachingSigner{signer: signer, now: to.time, old: old.signatures}
 		to.membership = old.membership
 		if d := configuration(n, to, old.time, s); !s.missing {
-			if old.network != n.Revision || old.device != to.record.Revision {
-				c.devices.keep(seen, &certificates{old.time, old.membership, n.Revision, to.record.Revision, old.signatures})
+			if s.hasChanged() || old.network != n.Revision || old.device != to.record.Revision {
+				c.devices.keep(seen, &certificates{s.signatures(), old.time, old.membership, n.Revision, to.record.Revision})
 			}
 			return d
 		}
 	}
-	s := &recordingSigner{Signer: signer, made: make([]vl1.Signature, 0, 2)}
+	s := &cachingSigner{signer: signer, now: to.time}
 	to.membership = c.dateMembership(n, to, seen)
 	d := configuration(n, to, to.time, s)
-	c.devices.keep(seen, &certificates{to.time, to.membership, n.Revision, to.record.Revision, s.made})
+	c.devices.keep(seen, &certificates{s.signatures(), to.time, to.membership, n.Revision, to.record.Revision})
 	return d
 }

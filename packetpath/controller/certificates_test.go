@@ -1,8 +1,12 @@
 package controller
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"net/netip"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,7 +27,13 @@ type asker struct {
 	at   uint64 // index of the log
 	held vl2.Dictionary
 
-	pause time.Duration // before it asks
+	pause  time.Duration // before it asks
+	signed int           // signatures that members have made for it
+}
+
+func (a *asker) Sign(msg []byte) vl1.Signature {
+	a.signed++
+	return a.self.Sign(msg)
 }
 
 func newAsker(t *testing.T) *asker {
@@ -54,7 +64,7 @@ func (a *asker) ask(c *Controller, held int64) int64 {
 		seen.asked.Store(time.Now().UnixMilli())
 	}
 	state := &fsm.State{Time: time.Now().UnixMilli(), Networks: a.w.Set()}
-	next := c.configure(n, &recipient{id: vl1.Identity{Address: 1, Key: a.self.Key}, record: d, state: state}, seen, held, a.self)
+	next := c.configure(n, &recipient{id: vl1.Identity{Address: 1, Key: a.self.Key}, record: d, state: state}, seen, held, a)
 	issued, before := a.issued(next), a.held
 	if a.held = next; before != nil {
 		if next.Uint("ts") <= before.Uint("ts") || issued < a.issued(before) {
@@ -100,7 +110,7 @@ func (a *asker) network(set network.Fields, to network.Network) {
 }
 
 // TestCertificatesAgain: a device gets the same certificates for some minutes. It gets new ones if their content changes, if it was shut out,
-// or if another member has issued newer ones.
+// or if another member has issued newer ones. Tags do not count: see [TestOnlyNewTagsAreSigned].
 func TestCertificatesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, here, behind := newAsker(t), lone(t, new(time.Duration)), lone(t, new(-2*time.Second))
@@ -127,9 +137,9 @@ func TestCertificatesAgain(t *testing.T) {
 			{"nothing", true, func(i byte) {}},
 			{"its name", true, func(i byte) { a.device(network.DeviceName, network.Device{Name: string(rune('a' + i))}) }},
 			{"the network's name", true, func(i byte) { a.network(network.NetworkName, network.Network{Name: string(rune('a' + i))}) }},
-			{"a tag", false, func(i byte) { tag(10 + uint32(i)) }},
+			{"a tag", true, func(i byte) { tag(10 + uint32(i)) }},
 			{"a tag and back", false, func(i byte) { tag(2); tag(1) }},
-			{"a tag of all", false, func(i byte) {
+			{"a tag of all", true, func(i byte) {
 				a.network(network.NetworkTags, network.Network{Tags: []network.Tag{{ID: 5 + uint32(i), HasDefault: true}}})
 			}},
 			{"its addresses", false, func(i byte) {
@@ -161,17 +171,67 @@ func TestCertificatesAgain(t *testing.T) {
 	})
 }
 
+// tags returns the time of each tag in the last configuration, and checks the signatures.
+func (a *asker) tags() map[vl2.Tag]int64 {
+	a.Helper()
+	const tagLen = 135
+	all, _ := a.held.Bytes("TAG")
+	times := map[vl2.Tag]int64{}
+	for b := range slices.Chunk(all, tagLen) {
+		tag := vl2.Tag{ID: binary.BigEndian.Uint32(b[16:]), Value: binary.BigEndian.Uint32(b[20:])}
+		times[tag] = int64(binary.BigEndian.Uint64(b[8:]))
+		if !bytes.Equal(b, vl2.AppendTag(nil, &vl2.Issue{Network: a.id, Time: times[tag], Device: 1}, tag, a.self)) {
+			a.Fatalf("tag %v has a wrong signature", tag)
+		}
+	}
+	return times
+}
+
+// Other devices refuse a tag that is older than the last one with its ID, so a value that returns needs a later time.
+func TestOnlyNewTagsAreSigned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, c := newAsker(t), lone(t, new(time.Duration))
+		a.device(network.DeviceTags, network.Device{Tags: []vl2.Tag{{ID: 2, Value: 1}}})
+		a.ask(c, 0)
+		a.pause = time.Second
+		for i, step := range []struct {
+			tags   []vl2.Tag
+			signed int
+		}{
+			{[]vl2.Tag{{ID: 2, Value: 1}, {ID: 8, Value: 1}, {ID: 9, Value: 1}}, 2},
+			{[]vl2.Tag{{ID: 2, Value: 1}, {ID: 8, Value: 2}, {ID: 9, Value: 1}}, 1},
+			{[]vl2.Tag{{ID: 2, Value: 1}, {ID: 8, Value: 1}, {ID: 9, Value: 1}}, 1},
+			{[]vl2.Tag{{ID: 2, Value: 1}, {ID: 8, Value: 1}}, 0},
+		} {
+			before := a.tags()
+			a.device(network.DeviceTags, network.Device{Tags: step.tags})
+			a.signed = 0
+			a.ask(c, pushed)
+			after := a.tags()
+			for _, tag := range step.tags {
+				if want := cmp.Or(before[tag], int64(a.held.Uint("ts"))); after[tag] != want {
+					t.Errorf("step %d: tag %v has the time %d, want %d", i, tag, after[tag], want)
+				}
+			}
+			a.refresh(c)
+			if a.signed != step.signed || !maps.Equal(a.tags(), after) {
+				t.Errorf("step %d: %d signatures, want %d; tags %v, and then %v", i, a.signed, step.signed, after, a.tags())
+			}
+		}
+	})
+}
+
 // TestCertificatesBounded: the cache of certificates is limited, and entries expire when devices stop asking.
 func TestCertificatesBounded(t *testing.T) {
 	var table deviceTable
-	signatures := func(n int) *certificates { return &certificates{time: 1, signatures: make([]vl1.Signature, n)} }
+	signatures := func(n int) *certificates { return &certificates{time: 1, signatures: make([]signature, n)} }
 	d, other := table.get(deviceKey{1, 1}), table.get(deviceKey{1, 2})
 	if table.keep(d, signatures(maxSignatures+1)); d.certificates.Load() != nil {
 		t.Error("a device may have any number")
 	}
 	table.keep(d, signatures(2))
-	table.signatures.Add(maxAllSignatures - 3)
-	if table.keep(other, signatures(2)); other.certificates.Load() != nil || table.signatures.Load() != maxAllSignatures-1 {
+	table.signatures.Add(table.maxAllSignatures() - 3)
+	if table.keep(other, signatures(2)); other.certificates.Load() != nil || table.signatures.Load() != table.maxAllSignatures()-1 {
 		t.Errorf("%d signatures are kept", table.signatures.Load())
 	}
 	if table.expire(3 * askEvery); d.certificates.Load() != nil || table.signatures.Load() != 0 {

@@ -44,6 +44,21 @@ type answered struct {
 	Source netip.Addr `json:"source"`
 }
 
+// packedAnswer is an [answered] in the table of devices. A held time of 0 stands for none.
+type packedAnswer struct {
+	held, got int64
+	source    packedAddr
+}
+
+func (p packedAnswer) unpack() answered { return answered{p.held, p.got, p.source.unpack()} }
+
+// lastAnswered returns the last request of the device that named a configuration.
+func (d *device) lastAnswered() (_ answered, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.answered.unpack(), d.answered.held != 0
+}
+
 // cloneProof is a pair of requests that one machine cannot have sent.
 type cloneProof struct {
 	Device  vl1.Address   `json:"device"`
@@ -156,11 +171,16 @@ func (c *Controller) noteAnswer(q *packetpath.NetworkRequest, seen *device, got 
 	if q.Time == 0 {
 		return // it has just joined, or see [worker.askForCertificate]
 	}
-	this := &answered{q.Time, got, q.Source.Unmap()}
-	if last := seen.answered.Swap(this); last != nil {
-		if p, ok := proofOf(q.Device.Address, last, this); ok {
-			c.clones.add(p, true)
-		}
+	this := packedAnswer{q.Time, got, q.Source.As16()}
+	seen.mu.Lock()
+	last := seen.answered
+	seen.answered = this
+	seen.mu.Unlock()
+	if last.held == 0 {
+		return
+	}
+	if p, ok := proofOf(q.Device.Address, new(last.unpack()), new(this.unpack())); ok {
+		c.clones.add(p, true)
 	}
 }
 
@@ -208,25 +228,21 @@ func (c *Controller) compareWithMembers(ctx context.Context) {
 
 // strayRequests returns the recent requests of devices that the log has at other members, by member.
 func (c *Controller) strayRequests(state *fsm.State, self table.MemberID) map[table.MemberID][]strayRequest {
-	c.devices.mu.RLock()
-	networks := maps.Clone(c.devices.networks)
-	c.devices.mu.RUnlock()
 	strays, since := map[table.MemberID][]strayRequest{}, c.steady()-askEvery
 	var words table.Words
-	for id, n := range networks {
-		n.mu.RLock()
-		for a, d := range n.m {
-			last := d.answered.Load()
-			if last == nil || d.asked.Load() < since || !c.view.PeerHot(a, &words) {
+	for k, d := range c.devices.all() {
+		if d.asked.Load() < since || !c.view.PeerHot(k.device, &words) {
+			continue
+		}
+		for _, v6 := range [...]bool{false, true} {
+			m, ok := state.AttachedIn(&words, v6)
+			if !ok || m == self || len(strays[m]) == maxClones {
 				continue
 			}
-			for _, v6 := range [...]bool{false, true} {
-				if m, ok := state.AttachedIn(&words, v6); ok && m != self && len(strays[m]) < maxClones {
-					strays[m] = append(strays[m], strayRequest{id, a, *last})
-				}
+			if last, ok := d.lastAnswered(); ok {
+				strays[m] = append(strays[m], strayRequest{k.network, k.device, last})
 			}
 		}
-		n.mu.RUnlock()
 	}
 	return strays
 }
@@ -249,7 +265,9 @@ func (c *Controller) handleCloneNews(_ context.Context, _ pki.Peer, news cloneNe
 // lastAnswered returns the last request of a device at this member, or nil.
 func (t *deviceTable) lastAnswered(id vl2.NetworkID, a vl1.Address) *answered {
 	if d := t.find(deviceKey{id, a}); d != nil {
-		return d.answered.Load()
+		if last, ok := d.lastAnswered(); ok {
+			return &last
+		}
 	}
 	return nil
 }

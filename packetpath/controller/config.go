@@ -137,7 +137,7 @@ func credentials(n *network.Network, d *network.Device, issue *vl2.Issue, signer
 
 func signTags(tags []vl2.Tag, issue *vl2.Issue, signer vl2.Signer) (signed [][]byte) {
 	for _, t := range tags {
-		signed = append(signed, vl2.AppendTag(nil, issue, t, signer))
+		signed = append(signed, signedTag(*issue, t, signer))
 	}
 	return signed
 }

@@ -18,7 +18,7 @@
 //	next_hops.go     gives a device virtual next hops; hop_users.go logs which devices have them, hop_config.go adds what they need
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	clock.go         the time in certificates, the same at all members
-//	devices.go       the devices that ask this member; presence.go collects those of all members
+//	devices.go       a device that asks this member; device_table.go holds them, presence.go collects those of all members
 //	clones.go        finds two machines with one identity
 //	unconfigured.go  finds devices that their configuration does not reach
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode
@@ -94,6 +94,7 @@ type Controller struct {
 	waiting packetpath.Bucket         // limits replacements in full lists of waiting devices
 
 	deliveries    *deliveries
+	helpWanted    chan struct{} // unbuffered: see [worker.help]
 	confirmations chan confirmation
 	messages      messageQueue // for which somebody waits
 	calls         messageQueue // of the roll call
@@ -149,6 +150,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluste
 		deliveries: newDeliveries(), messages: make(messageQueue, 64), calls: make(messageQueue, 64), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
+		helpWanted:    make(chan struct{}),
 		confirmations: make(chan confirmation, knownQueue),
 		addressLists:  make(chan pushedAddresses, addressListQueue),
 		hopUsers:      make(chan record.Record, hopUserQueue),
@@ -167,6 +169,9 @@ func (c *Controller) SetNames(n *names.Names) {
 	c.names = n
 	c.admin.SetNames(n)
 }
+
+// SetMemory makes the limits of the controller's tables follow the memory of the member, in bytes. Call it before [packetpath.Root.Run].
+func (c *Controller) SetMemory(bytes uint64) { c.devices.memory = bytes }
 
 // SetForeignDevices makes the controller show how devices of a foreign planet are reached. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForeignDevices(describe func(vl1.Address) *admin.UpstreamDevice) {
@@ -197,9 +202,14 @@ func (c *Controller) Asked(q *packetpath.NetworkRequest) {
 func (c *Controller) Serve(ctx context.Context, root *packetpath.Root) {
 	c.root.Store(root)
 	var wg sync.WaitGroup
-	for range max(1, runtime.NumCPU()/2) {
+	workers := max(1, runtime.NumCPU()/2)
+	for i := range max(workers, min(runtime.NumCPU(), runtime.GOMAXPROCS(0))) {
 		w := &worker{Controller: c, out: root.NewMessenger(), space: newConfigSpace()}
-		wg.Go(func() { w.run(ctx) })
+		if i < workers {
+			wg.Go(func() { w.run(ctx) })
+		} else {
+			wg.Go(func() { w.help(ctx) })
+		}
 	}
 	wg.Go(func() { c.follow(ctx, root) })
 	wg.Go(func() { c.report(ctx) })

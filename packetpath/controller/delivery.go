@@ -218,6 +218,15 @@ func (q *deliveries) nextDue() (due time.Time, ok bool) {
 	return q.timers[0].due, true
 }
 
+// alsoConfirmedBy records another ID by which the device may confirm an attempt.
+func (q *deliveries) alsoConfirmedBy(a *attempt, update uint32) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if a.of.causes == a.causes {
+		a.of.updates = append(a.of.updates, update)
+	}
+}
+
 // sent plans the retry of a push. busyFor is how long the device may need before it confirms.
 func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 	q.conclude(a, func(d *delivery) {

@@ -68,33 +68,34 @@ func (p *presence) seenHere(question string, format seenFormat) (b []byte, err e
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return nil, err
 	}
-	among := []*networkDevices{p.devices.of(network)}
-	if network == 0 {
-		among = p.devices.all()
+	if network == allNetworks {
+		return p.seenInAnyNetwork(first, last, format), nil
 	}
+	for k, d := range p.devices.between(network, first, last) {
+		if len(b) == format.most()*format.size {
+			break
+		}
+		if d.asked.Load() != 0 {
+			b = format.append(b, k.device, d.observation())
+		}
+	}
+	return b, nil
+}
+
+// seenInAnyNetwork returns the latest request of each device, with its round trip.
+func (p *presence) seenInAnyNetwork(first, last vl1.Address, format seenFormat) (b []byte) {
 	all := netadmin.Observations{}
-	add := func(a vl1.Address, d *device) {
-		if asked := d.asked.Load(); a >= first && a <= last && asked > all[a].Asked && len(all) < format.most() {
-			all[a] = d.observation()
+	for k, d := range p.devices.between(allNetworks, first, last) {
+		if len(all) == format.most() {
+			break
 		}
-	}
-	for _, n := range among {
-		if n == nil {
-			continue // none has asked
+		if d.asked.Load() > all[k.device].Asked {
+			all[k.device] = d.observation()
 		}
-		n.mu.RLock()
-		if d := n.m[first]; first == last && d != nil {
-			add(first, d)
-		} else if first < last {
-			for a, d := range n.m {
-				add(a, d)
-			}
-		}
-		n.mu.RUnlock()
 	}
 	root := p.root.Load()
 	for a, s := range all {
-		if network == 0 && root != nil {
+		if root != nil {
 			info, _ := root.Peer(a)
 			for _, path := range info.Paths {
 				if path.Preferred {
@@ -104,7 +105,7 @@ func (p *presence) seenHere(question string, format seenFormat) (b []byte, err e
 		}
 		b = format.append(b, a, s)
 	}
-	return b, nil
+	return b
 }
 
 // Seen asks all members that are up.
@@ -131,24 +132,27 @@ func (p *presence) seenBy(
 			all[a] = all[a].Merge(s)
 		}
 	}
+	// The answers about one network are ordered from this level on, so the next question can begin where an answer ends.
+	canContinue := format == flaggedSeen && n.ID != allNetworks
 	parts := vl1.Address(1)
-	if first != last {
+	if first != last && !canContinue {
 		parts += vl1.Address(n.Devices / format.usual()) // addresses are spread evenly
 	}
-	var questions []string
-	for part := (last-first)/parts + 1; first <= last; first += part {
-		questions = append(questions, fmt.Sprint(n.ID, " ", first, " ", min(last, first+part-1)))
-	}
 	ask := func(member string, f func(ctx context.Context, question string) ([]byte, error)) {
-		for _, q := range questions {
+		for from, part := first, (last-first)/parts+1; from <= last; {
+			to := min(last, from+part-1)
 			ctx, cancel := context.WithTimeout(ctx, seenWithin)
-			b, err := f(ctx, q)
+			b, err := f(ctx, fmt.Sprint(n.ID, " ", from, " ", to))
 			cancel()
 			if err != nil {
 				missing.Store(true)
 				return // a partial result is better than none
 			}
 			add(member, b)
+			if canContinue && len(b) == format.most()*format.size {
+				to = max(from, vl1.AddressFrom(b[len(b)-format.size:]))
+			}
+			from = to + 1
 		}
 	}
 	here := func(_ context.Context, q string) ([]byte, error) { return p.seenHere(q, format) }

@@ -24,6 +24,8 @@ import (
 //	16  public IP address; zeros: unknown. The brief format ends before this field.
 //	32  system, filled up with zeros
 //	1   1: the device does not get its configuration. Only the flagged format has this field.
+//
+// An answer about one network in the flagged format has the first devices of the range, ascending by address.
 type seenFormat struct {
 	call cluster.Call[string, []byte]
 	size int // for each device
@@ -38,7 +40,7 @@ var (
 )
 
 // flaggedSeenLevel is the first feature level at which all members answer in that format.
-const flaggedSeenLevel = 7
+const flaggedSeenLevel = netadmin.RangeLevel
 
 func seenFormatAt(level uint16) seenFormat {
 	switch {
@@ -77,6 +79,7 @@ func (f seenFormat) append(b []byte, a vl1.Address, s netadmin.Observation) []by
 
 func (f seenFormat) decode(answer []byte) iter.Seq2[vl1.Address, netadmin.Observation] {
 	return func(yield func(vl1.Address, netadmin.Observation) bool) {
+		system := "" // most devices share it with the one before
 		for b := answer; len(b) >= f.size; b = b[f.size:] {
 			s := netadmin.Observation{Asked: int64(binary.BigEndian.Uint64(b[5:])), Version: binary.BigEndian.Uint64(b[13:])}
 			s.RoundTrip = time.Duration(binary.BigEndian.Uint16(b[21:])) * time.Millisecond
@@ -84,7 +87,10 @@ func (f seenFormat) decode(answer []byte) iter.Seq2[vl1.Address, netadmin.Observ
 				if from := netip.AddrFrom16([16]byte(details)); !from.IsUnspecified() {
 					s.From = from.Unmap()
 				}
-				s.System = string(bytes.TrimRight(details[16:16+maxSystem], "\x00"))
+				if name := bytes.TrimRight(details[16:16+maxSystem], "\x00"); string(name) != system {
+					system = string(name)
+				}
+				s.System = system
 				s.Unconfigured = f == flaggedSeen && details[16+maxSystem] == 1
 			}
 			if !yield(vl1.AddressFrom(b), s) {

@@ -23,6 +23,9 @@ func (w *worker) deliverNext(ctx context.Context, p priority) bool {
 		return true
 	}
 	targets, ok := w.deliveries.walkOn(p, w.view)
+	if p == priorityBulk && len(targets) >= walkStep/2 {
+		w.callHelper()
+	}
 	if len(targets) > 0 {
 		w.deliveries.toTargets(slices.DeleteFunc(targets, func(t target) bool { return !w.reaches(t.deviceKey) || w.hasConfirmed(t) }))
 	}
@@ -84,7 +87,7 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	n, _ := state.Networks.Network(a.network)
 	now, seen := w.date(), w.devices.get(a.deviceKey)
 	record := reach.At(n.Network, d, now)
-	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: record, state: state, plain: seen.plain.Load()}
+	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: record, state: state, plain: seen.software().plain}
 	plan := w.planRoutes(state, n, to.record, seen)
 	w.announceHops(ctx, a.deviceKey, &plan) // for most switches, the device needs nothing else
 	held := w.heldRoutes(seen, state, n, to.record, &plan)
@@ -110,10 +113,8 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	w.callBeforePush(seen, a.deviceKey)
 	to.routes = w.rerouter.forPush(seen, held, &plan)
 	w.noteHopUser(a.deviceKey, &plan, to.routes)
-	sent := true
-	vl2.Chunks(a.network, to.routes.updateID(a.update), w.configure(n, to, seen, pushed, signer), signer, func(chunk []byte) {
-		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent
-	})
+	to.space = w.space
+	sent := w.sendConfiguration(a, to.routes, w.configure(n, to, seen, pushed, signer), signer)
 	w.count(ctx, a, sent, &w.counters.Pushed)
 	if hasJustCome := w.steady()-seen.asked.Load() < askEvery; !sent && !hasJustCome { // one that has may not be attached yet
 		w.rerouter.forget(seen)
@@ -127,6 +128,24 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 		w.askForAddresses(state, n, a.device)
 	}
 	w.deliveries.sent(a, to.routes.takes, time.Now())
+}
+
+// sendConfiguration sends a push, and reports whether the device is attached here. A push to a whole network goes without a signature, as
+// answers do. The device then confirms the ID of the packet. That ID has no room for the digest of routes that need a confirmation.
+func (w *worker) sendConfiguration(a *attempt, routes *routeState, config vl2.Dictionary, signer *vl1.SecretIdentity) (sent bool) {
+	if a.reasons.priority() == priorityBulk && !routes.pending {
+		if chunk, fits := vl2.AppendUnsignedChunk(w.space.chunk, a.network, config); fits {
+			if packet, ok := w.out.PushWithID(signer.Address, a.device, vl1.VerbNetworkConfig, chunk); ok {
+				w.deliveries.alsoConfirmedBy(a, uint32(packet))
+				return true
+			}
+		}
+	}
+	sent = true
+	vl2.Chunks(a.network, routes.updateID(a.update), config, signer, func(chunk []byte) {
+		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent
+	})
+	return sent
 }
 
 // pushDeletion tells a device that its network is gone. A device that was in it first gets a configuration without addresses and routes, in

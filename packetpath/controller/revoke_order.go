@@ -8,7 +8,6 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/lastseen"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -172,7 +171,7 @@ func (f *follower) isRunning(r *revocation) bool {
 // askMembers collects the requests that other members have got, while revocations of offline devices wait. The log does not show a device
 // that wakes at its old endpoint.
 func (f *follower) askMembers(id vl2.NetworkID, list *revocations, nowMS int64) {
-	const every, lastAddress = 10_000, 1<<(8*vl1.AddressLen) - 1
+	const every = 10_000
 	state := f.view.State()
 	n, exists := state.Networks.Network(id)
 	if !exists || len(state.Members) < 2 || firstAbove(list.unsent, rankOffline) == 0 {

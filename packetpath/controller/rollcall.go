@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"maps"
+	"net/netip"
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
@@ -85,7 +86,13 @@ func (c *Controller) callDevices(
 			continue
 		}
 		k := deviceKey{id, d.Address}
-		seen := c.devices.get(k)
+		seen := c.devices.find(k)
+		if seen == nil {
+			if out.IsElsewhere(d.Address) {
+				continue // this member is only its standby
+			}
+			seen = c.devices.get(k)
+		}
 		switch {
 		case seen.routes.Load() != nil:
 		case out.IsElsewhere(d.Address): // its requests go there, so this time does not count as a wait for one
@@ -128,12 +135,13 @@ func (c *Controller) answeredCall(seen *device, n *network.Entry, record *networ
 	before := seen.asked.Swap(now)
 	seen.in.Store(record.Authorized)
 	if peer, ok := c.root.Load().Peer(record.Address); ok {
-		seen.version.Store(uint64(peer.Major)<<32 | uint64(peer.Minor)<<16 | uint64(peer.Revision))
+		var from netip.Addr
 		for _, path := range peer.Paths {
-			if path.Preferred && seen.origin.Load() == nil { // a request shows better which path the device uses
-				seen.noteOrigin(path.Endpoint.Addr(), "")
+			if path.Preferred && !from.IsValid() {
+				from = path.Endpoint.Addr()
 			}
 		}
+		seen.notePeer(packVersion(uint16(peer.Major), uint16(peer.Minor), peer.Revision), from)
 	}
 	if !record.Authorized {
 		return

@@ -28,8 +28,8 @@ func TestStats(t *testing.T) {
 		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, v.asked).in.Store(v.in)
 	}
-	if n := c.devices.expire(now); n != 1 || c.devices.count.Load() != 3 {
-		t.Errorf("%d devices are online, %d are remembered", n, c.devices.count.Load())
+	if n := c.devices.expire(now); n != 1 || c.devices.tree.Len() != 3 {
+		t.Errorf("%d devices are online, %d are remembered", n, c.devices.tree.Len())
 	}
 }
 

@@ -213,9 +213,9 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
 	r.InLAN = c.isInLAN(state, n, d, q.Flow.Dest)
 	client := c.devices.get(deviceKey{n.ID, d.Address})
-	r.LinkOnly = client.android.Load() // the app would take the MAC of the root for that of the other device
+	r.LinkOnly = client.software().isAndroid // the app would take the MAC of the root for that of the other device
 	switch {
-	case client.plain.Load():
+	case client.software().plain:
 		r.Untestable = "its client is too old for rules"
 	case q.Test && !p.tests:
 		r.Untestable = fmt.Sprintf("a client holds %d rules, and those of the network leave no room for the check", vl2.MaxRules)

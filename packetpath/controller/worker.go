@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/rootd/rootd/packetpath"
@@ -43,6 +44,31 @@ func (w *worker) run(ctx context.Context) {
 			w.out.Flush() // only before blocking, because devices ask for all their networks at once
 			w.await(ctx)
 		}
+	}
+}
+
+// help pushes to large networks beside the other workers, until ctx ends. Signing then uses all processors. The devices that are being
+// served come first, so a helper yields after each push, and stops while the member loses packets.
+func (w *worker) help(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.helpWanted:
+		}
+		for ctx.Err() == nil && !w.root.Load().WasBehind(time.Second) && w.deliverNext(ctx, priorityBulk) {
+			runtime.Gosched()
+		}
+		w.out.Flush()
+		w.deliveries.wake() // a worker must set its timer for the retries
+	}
+}
+
+// callHelper starts a helper, if one is idle.
+func (c *Controller) callHelper() {
+	select {
+	case c.helpWanted <- struct{}{}:
+	default:
 	}
 }
 

@@ -67,8 +67,26 @@ func hasNewDetails(old, next Record) bool {
 type Poll struct {
 	Now      int64
 	Devices  []Device // at least all that are watched
-	IsFull   bool     // Devices are all devices
+	IsFull   bool     // Devices are all devices, except those that [Tracker.Add] has left out
 	Complete bool     // all members have answered
+
+	heard lastHeard // of the devices that [Tracker.Add] has appended
+}
+
+// Add appends a device to a poll, unless no decision can depend on it. Most devices are as online or offline as the log says, so a poll of
+// millions keeps few.
+func (t *Tracker) Add(p *Poll, d *Device, ledger *Ledger) {
+	d.Last = t.noteSighting(d, p.Now)
+	level := HearsNobody.With(d.Last, p.Now)
+	isUnchanged := d.Watch == 0 && !d.Logged.Alert && nextRecord(d, ledger, t.horizon(p.Now)) == d.Logged
+	// Of the devices that are online, only the latest request counts. Those that have gone count only in an outage of the uplink.
+	staysOnline := d.Logged.Online && d.isOnline(p.Now) && d.Last.At <= p.heard[level]
+	staysOffline := !d.mayBeOnline() && !d.isOnline(p.Now) && p.heard[HearsAll] != 0
+	if isUnchanged && (staysOnline || staysOffline) {
+		return
+	}
+	p.heard[level] = max(p.heard[level], d.Last.At)
+	p.Devices = append(p.Devices, *d)
 }
 
 // Decide returns the changes of records that follow from a poll, or none. Those of urgent must be applied together. They are the ledger,
@@ -77,7 +95,7 @@ func (t *Tracker) Decide(p *Poll, ledger Ledger) (routine, urgent []record.Recor
 	t.noteAnswers(p.Now, p.Complete)
 	for i := range p.Devices {
 		d := &p.Devices[i]
-		d.Last = t.noteSighting(d.Key, d.Last, p.Now)
+		d.Last = t.noteSighting(d, p.Now)
 	}
 	deafSince := t.deafSince
 	t.noteHearing(p)

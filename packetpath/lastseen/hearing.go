@@ -1,6 +1,11 @@
 package lastseen
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/transport/vl1"
+)
 
 // The silence of a device means something only while the cluster hears other devices. Without them, an outage of the servers' uplink
 // looks the same.
@@ -31,7 +36,11 @@ func (h Hearing) Covers(from netip.Addr) bool {
 	return h == HearsAll || (h == HearsLocal && !isPublic(from))
 }
 
-func isPublic(a netip.Addr) bool { return a.IsGlobalUnicast() && !a.IsPrivate() }
+// isPublic reports whether packets from an address come over the internet. The blocks that clients take for pseudo-private are routed there.
+func isPublic(a netip.Addr) bool {
+	scope := vl1.ScopeOf(a)
+	return scope == vl1.ScopeGlobal || scope == vl1.ScopePseudoPrivate
+}
 
 func hearingOf(p *Poll) (h Hearing) {
 	for i := range p.Devices {
@@ -61,27 +70,19 @@ func isOwnOutage(devices []Device, h Hearing) bool {
 	if isRecorded {
 		return false
 	}
-	sites := map[bool]netip.Prefix{} // one for each family, because a site may have both
+	sites := map[bool]geo.Area{} // one for each family, because a site may have both
 	for _, d := range lost {
 		isTimeUnknown := d.Logged.Online && d.Last.At == 0
 		if !isPublic(d.from()) || (!isTimeUnknown && latest-max(d.Last.At, d.Logged.At) >= OnlineFor) {
 			continue
 		}
-		site := siteOf(d.from())
+		site, _ := geo.Areas(d.from())
 		if other, ok := sites[d.from().Is4()]; ok && other != site {
 			return true
 		}
 		sites[d.from().Is4()] = site
 	}
 	return false
-}
-
-// siteOf returns the /24 or /48 of an address.
-func siteOf(a netip.Addr) netip.Prefix {
-	if a.Is4() {
-		return netip.PrefixFrom(a, 24).Masked()
-	}
-	return netip.PrefixFrom(a, 48).Masked()
 }
 
 // noteHearing begins or ends an outage of the cluster's uplink. Only a poll of all devices can begin one.
@@ -137,7 +138,7 @@ func (h horizon) outageUnclearUntil(d *Device, since int64) int64 {
 func (t *Tracker) NeedsAllDevices(p *Poll, ledger *Ledger) bool {
 	hearing, h := hearingOf(p), t.horizon(p.Now)
 	for _, d := range p.Devices {
-		d.Last = t.noteSighting(d.Key, d.Last, p.Now)
+		d.Last = t.noteSighting(&d, p.Now)
 		if hearing.Covers(d.from()) || h.isDeafTo(&d) {
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 
 // Device 0 is watched. Each device is silent from its minute until minute 300.
 func TestOutageOfTheUplink(t *testing.T) {
-	const office, shop, lan, never = "203.0.113.7", "198.51.100.7", "192.168.1.9", 300
+	const office, shop, lan, never = "81.2.69.7", "89.160.20.7", "192.168.1.9", 300
 	const reported = "1 offline at 14, 1 back at 300"
 	for name, c := range map[string]struct {
 		from      []string
@@ -20,9 +20,10 @@ func TestOutageOfTheUplink(t *testing.T) {
 		"the leader restarts":          {[]string{office, shop}, []int64{10, 10}, 60, ""},
 		"it restarts at once":          {[]string{office, shop}, []int64{10, 10}, 11, ""},
 		"the LAN is still heard":       {[]string{office, shop, lan}, []int64{10, 10, never}, 0, ""},
+		"so is one behind CGNAT":       {[]string{office, shop, "100.64.0.9"}, []int64{10, 10, never}, 0, ""},
 		"a device in that LAN goes":    {[]string{lan, office, shop, lan}, []int64{10, 5, 5, never}, 0, reported},
-		"another site is heard":        {[]string{office, shop, "192.0.2.7"}, []int64{10, 10, never}, 0, reported},
-		"the only site goes dark":      {[]string{office, "203.0.113.8"}, []int64{10, 10}, 0, reported},
+		"another site is heard":        {[]string{office, shop, "51.15.0.7"}, []int64{10, 10, never}, 0, reported},
+		"the only site goes dark":      {[]string{office, "81.2.69.8"}, []int64{10, 10}, 0, reported},
 		"that site has two VLANs":      {[]string{lan, "192.168.2.9"}, []int64{10, 10}, 0, reported},
 		"that site has two families":   {[]string{office, "2001:db8::7"}, []int64{10, 10}, 0, reported},
 		"the other site has left long": {[]string{office, shop}, []int64{10, 6}, 0, reported},
@@ -52,7 +53,7 @@ func TestOutageOfTheUplinkIsNotTimeOffline(t *testing.T) {
 	cl := newCluster([]int64{hour, 0, 0}, func(i int, at int64) bool {
 		return at < hour || (i < 2 && at < 2*hour) || (i == 1 && at >= end)
 	})
-	cl.from = []string{"203.0.113.7", "198.51.100.7", "192.0.2.7"}
+	cl.from = []string{"81.2.69.7", "89.160.20.7", "51.15.0.7"}
 	cl.run(end + 55*minute)
 	if len(cl.told) > 0 {
 		t.Errorf("the outage has counted for the watch: %q", cl.told)
@@ -72,7 +73,7 @@ func TestOutageOfTheUplinkIsNotTimeOffline(t *testing.T) {
 
 // The last requests before an outage are up to a minute apart, or two if one is lost.
 func TestOutageOfTheUplinkWithTheShortestWatch(t *testing.T) {
-	const office, shop, step = "203.0.113.7", "198.51.100.7", 15 * second
+	const office, shop, step = "81.2.69.7", "89.160.20.7", 15 * second
 	for _, watches := range [][]int64{{3 * minute, 0, 0, 0}, {3 * minute, 3 * minute, 3 * minute, 3 * minute}} {
 		for outage := int64(10 * minute); outage < 15*minute; outage += step {
 			for _, lostFor := range []int64{0, minute} {

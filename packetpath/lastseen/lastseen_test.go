@@ -18,8 +18,8 @@ const (
 )
 
 var (
-	home   = Details{From: netip.MustParseAddr("203.0.113.7"), Version: 1<<32 | 14<<16, System: "linux/x86_64"}
-	away   = Details{From: netip.MustParseAddr("198.51.100.7")}
+	home   = Details{From: netip.MustParseAddr("81.2.69.7"), Version: 1<<32 | 14<<16, System: "linux/x86_64"}
+	away   = Details{From: netip.MustParseAddr("89.160.20.7")}
 	overV6 = Details{From: netip.MustParseAddr("2001:db8::7")}
 )
 
@@ -108,6 +108,9 @@ type cluster struct {
 	told     []string
 	toldUpTo int64
 
+	keepsAll bool // polls leave out no device
+	kept     int  // by the last poll
+
 	entries, bytes int
 }
 
@@ -132,7 +135,7 @@ func (c *cluster) run(duration int64) {
 		if !poll.IsFull && c.tracker.NeedsAllDevices(poll, &ledger) {
 			poll = c.poll(true)
 		}
-		c.write(slices.Concat(c.tracker.Decide(poll, ledger)))
+		c.write(slices.Concat(c.decide(poll, ledger)))
 	}
 }
 
@@ -153,6 +156,19 @@ func (c *cluster) poll(isFull bool) *Poll {
 		poll.Devices = append(poll.Devices, d)
 	}
 	return poll
+}
+
+// decide passes the devices of a poll through [Tracker.Add], as the leader does.
+func (c *cluster) decide(all *Poll, ledger Ledger) (routine, urgent []record.Record) {
+	if c.keepsAll {
+		return c.tracker.Decide(all, ledger)
+	}
+	poll := &Poll{Now: all.Now, IsFull: all.IsFull, Complete: all.Complete}
+	for _, d := range all.Devices {
+		c.tracker.Add(poll, &d, &ledger)
+	}
+	c.kept = len(poll.Devices)
+	return c.tracker.Decide(poll, ledger)
 }
 
 func (c *cluster) write(changes []record.Record) {
@@ -280,5 +296,42 @@ func TestCostOfADay(t *testing.T) {
 	t.Logf("figure: %d entries with %.1f MB in a day", c.entries, float64(c.bytes)/1e6)
 	if c.entries > 288 {
 		t.Errorf("%d entries, want at most one in five minutes", c.entries)
+	}
+}
+
+// Devices come and go at several sites, the uplink fails, and members restart.
+func TestDevicesThatAPollLeavesOutChangeNothing(t *testing.T) {
+	sites := []string{"81.2.69.7", "89.160.20.7", "192.168.1.9", "100.64.0.9"}
+	for seed := range uint64(4) {
+		isOn := func(device int, at int64) bool {
+			isUplinkDown := at/hour%3 == 1 && device%len(sites) < 2
+			return !isUplinkDown && rand.New(rand.NewPCG(seed, uint64(device)<<32|uint64(at/(17*minute)))).IntN(3) > 0
+		}
+		watches := append(make([]int64, 11), 5*minute)
+		lean, whole := newCluster(watches, isOn), newCluster(watches, isOn)
+		whole.keepsAll = true
+		for _, c := range []*cluster{lean, whole} {
+			c.from = slices.Repeat(sites, 3)
+		}
+		for step := range uint64(40) {
+			for _, c := range []*cluster{lean, whole} {
+				c.missing = (step+seed)%11 == 0
+				if (step+seed)%13 == 0 {
+					c.restart()
+				}
+				c.run(7 * minute)
+			}
+			if lean.records.Version() != whole.records.Version() {
+				t.Fatalf("seed %d, step %d: %v differ", seed, step, whole.records.ChangesTo(lean.records))
+			}
+		}
+	}
+}
+
+func TestPollKeepsFewOfTheDevicesThatStayAsTheyAre(t *testing.T) {
+	c := newCluster(make([]int64, 1000), func(device int, _ int64) bool { return device%2 == 0 })
+	c.run(15 * minute)
+	if c.kept == 0 || c.kept > 4 {
+		t.Errorf("the poll keeps %d devices", c.kept)
 	}
 }

@@ -1,6 +1,11 @@
 package lastseen
 
-import "maps"
+import (
+	"maps"
+
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
+)
 
 const (
 	// doubtFor limits how long trouble among the members delays an alert. A member that is cut off cannot be told from a dead one, and may
@@ -10,10 +15,10 @@ const (
 	stalledAfter = minute
 )
 
-// Tracker is the memory of one leader. It has the latest request of each device, also if the member that received it has since restarted.
-// It also knows when the leader may have missed requests. It belongs to one goroutine.
+// Tracker is the memory of one leader. It has the time of the latest request of each device, also if the member that received it has
+// since restarted. It also knows when the leader may have missed requests. It belongs to one goroutine.
 type Tracker struct {
-	latest map[Key]Sighting
+	latest map[vl2.NetworkID]map[vl1.Address]int64 // the details of these requests are in the log
 
 	members        uint64 // identifies the states of the members
 	ticked         int64
@@ -30,7 +35,7 @@ type Tracker struct {
 
 // NewTracker returns the tracker of a member that has just become the leader.
 func NewTracker(now int64) *Tracker {
-	return &Tracker{latest: map[Key]Sighting{}, ticked: now, disturbed: now}
+	return &Tracker{latest: map[vl2.NetworkID]map[vl1.Address]int64{}, ticked: now, disturbed: now}
 }
 
 // Tick must be called every few seconds. members is a value that changes when a member starts, stops, joins or leaves.
@@ -69,21 +74,32 @@ func (t *Tracker) noteAnswers(now int64, complete bool) {
 	}
 }
 
-// noteSighting returns the latest request of a device, given the one that the members have just reported.
-func (t *Tracker) noteSighting(k Key, s Sighting, now int64) Sighting {
-	known := t.latest[k]
+// noteSighting returns the latest request of a device. d has the one that the members have just reported.
+func (t *Tracker) noteSighting(d *Device, now int64) Sighting {
+	s, known := d.Last, t.latest[d.Network][d.Address]
 	s.At = min(s.At, now) // the clocks of members differ a little
-	if s.At <= known.At {
-		return known
+	switch {
+	case s.At < known:
+		return Sighting{known, d.Logged.Details}
+	case s.At == 0:
+		return Sighting{}
+	case known != 0:
+		s.Details = s.Or(d.Logged.Details)
+	case t.latest[d.Network] == nil:
+		t.latest[d.Network] = map[vl1.Address]int64{}
 	}
-	s.Details = s.Or(known.Details)
-	t.latest[k] = s
+	t.latest[d.Network][d.Address] = s.At
 	return s
 }
 
 // forgetOld drops the requests that have long been written to the log.
 func (t *Tracker) forgetOld(now int64) {
-	maps.DeleteFunc(t.latest, func(_ Key, s Sighting) bool { return now-s.At > 2*doubtFor })
+	for id, devices := range t.latest {
+		maps.DeleteFunc(devices, func(_ vl1.Address, at int64) bool { return now-at > 2*doubtFor })
+		if len(devices) == 0 {
+			delete(t.latest, id)
+		}
+	}
 }
 
 // horizon is what the leader can know at one moment.

@@ -133,7 +133,7 @@ func TestOutageOfTheUplinkForgetsNoDevice(t *testing.T) {
 			}
 			for _, a := range []vl1.Address{runner, gone} {
 				l.letIn(a, &Admission{Ephemeral: true})
-				asksFrom(a, "203.0.113.7")
+				asksFrom(a, "81.2.69.7")
 			}
 			for range 2 * 24 * 60 {
 				if hasLAN {
@@ -142,9 +142,9 @@ func TestOutageOfTheUplinkForgetsNoDevice(t *testing.T) {
 				l.pass(time.Minute, time.Minute)
 			}
 			for minute := range 12 {
-				asksFrom(laptop, "198.51.100.7")
+				asksFrom(laptop, "89.160.20.7")
 				if minute >= 3 {
-					asksFrom(runner, "203.0.113.7")
+					asksFrom(runner, "81.2.69.7")
 				}
 				l.pass(time.Minute, time.Minute)
 			}

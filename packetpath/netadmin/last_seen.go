@@ -3,6 +3,7 @@ package netadmin
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -65,9 +66,12 @@ func (r *recorder) step(ctx context.Context, state *fsm.State) error {
 	if len(devices) == 0 && !isFull {
 		return nil
 	}
-	poll := r.poll(ctx, state, devices)
-	poll.Now, poll.IsFull = now, isFull
-	ledger := lastseen.ReadLedger(state.Records)
+	poll, ledger := &lastseen.Poll{Now: now, IsFull: isFull, Complete: true}, lastseen.ReadLedger(state.Records)
+	if isFull {
+		r.pollAll(ctx, state, poll, &ledger)
+	} else {
+		r.poll(ctx, state, devices, poll, &ledger)
+	}
 	if !isFull && r.tracker.NeedsAllDevices(poll, &ledger) {
 		r.polledAll = time.Time{} // the next step polls them
 		return nil
@@ -118,19 +122,12 @@ func (r *recorder) findNewcomers(state *fsm.State) {
 	r.read = state.Networks.Changed()
 }
 
-// dueDevices returns the devices to poll now, and whether they are all devices.
+// dueDevices returns the devices to poll now, or reports that all are due.
 func (r *recorder) dueDevices(state *fsm.State) (devices []found, isFull bool) {
 	now, nets := time.Now(), state.Networks
 	if now.Sub(r.polledAll) >= pollAllEvery {
 		r.polledAll, r.polledWatched, r.newcomers = now, now, nil
-		for n := range nets.Networks() {
-			for d := range nets.Devices(n.ID) {
-				if isRemembered(d) {
-					devices = append(devices, found{n, d})
-				}
-			}
-		}
-		return devices, true
+		return nil, true
 	}
 	areNewcomersDue := len(r.newcomers) > 0 && now.Sub(r.polledNewcomers) >= pollSomeEvery
 	if !areNewcomersDue && now.Sub(r.polledWatched) < pollSomeEvery {
@@ -150,13 +147,43 @@ func (r *recorder) dueDevices(state *fsm.State) (devices []found, isFull bool) {
 	return devices, false
 }
 
-func (r *recorder) poll(ctx context.Context, state *fsm.State, devices []found) *lastseen.Poll {
-	seen, complete := r.observe(ctx, devices)
-	poll := &lastseen.Poll{Devices: make([]lastseen.Device, len(devices)), Complete: complete}
-	for i, f := range devices {
-		poll.Devices[i] = trackedDevice(state, f.in, f.d, seen[i][f.d.Address])
+// pollAll adds all devices to a poll, one page after the other.
+func (r *recorder) pollAll(ctx context.Context, state *fsm.State, poll *lastseen.Poll, ledger *lastseen.Ledger) {
+	var page []found
+	size := pageSize(state)
+	for n := range state.Networks.Networks() {
+		for d := range state.Networks.Devices(n.ID) {
+			if isRemembered(d) {
+				page = append(page, found{n, d})
+			}
+			if len(page) == size {
+				r.poll(ctx, state, page, poll, ledger)
+				page = page[:0]
+			}
+		}
 	}
-	return poll
+	r.poll(ctx, state, page, poll, ledger)
+}
+
+// poll adds some devices to a poll.
+func (r *recorder) poll(ctx context.Context, state *fsm.State, devices []found, poll *lastseen.Poll, ledger *lastseen.Ledger) {
+	seen, complete := r.observe(ctx, devices)
+	poll.Complete = poll.Complete && complete
+	for i, f := range devices {
+		d := trackedDevice(state, f.in, f.d, seen[i][f.d.Address])
+		r.tracker.Add(poll, &d, ledger)
+	}
+}
+
+// RangeLevel is the feature level from which a member reads only the devices that a question is about.
+const RangeLevel = 7
+
+// pageSize returns about how many devices to ask the members at once.
+func pageSize(state *fsm.State) int {
+	if state.Feature() < RangeLevel {
+		return math.MaxInt
+	}
+	return 10_000
 }
 
 // trackedDevice collects what package lastseen needs to know about a device.
@@ -213,9 +240,17 @@ func (svc *Service) observe(ctx context.Context, devices []found) (seen []Observ
 		in          *network.Entry
 		first, last vl1.Address
 	}
+	ranges := map[*network.Entry]question{}
+	for _, f := range devices {
+		q, ok := ranges[f.in]
+		if !ok {
+			q.first = lastAddress
+		}
+		ranges[f.in] = question{f.in, min(q.first, f.d.Address), max(q.last, f.d.Address)}
+	}
 	askers := map[question][]int{}
 	for i, f := range devices {
-		q := question{f.in, 0, lastAddress}
+		q := ranges[f.in]
 		if f.in.Devices >= askSinglyFrom && len(devices) <= askSinglyUpTo {
 			q.first, q.last = f.d.Address, f.d.Address
 		}

@@ -95,17 +95,23 @@ func Chunks(network NetworkID, update uint64, config Dictionary, signer Signer, 
 	}
 }
 
-// AnswerChunks is [Chunks] for the answer to a request. A configuration that fits into one chunk goes without a signature: the chunk ends
-// after its data. Clients accept that form only in a packet of the controller itself, whose MAC proves the sender. A push cannot use
-// it, because it has no update ID for the device to confirm.
-//
-// That chunk is built in buf, if it has room.
+// AnswerChunks is [Chunks] for the answer to a request. A configuration that fits into one chunk goes without a signature: see
+// [AppendUnsignedChunk]. That chunk is built in buf, if it has room.
 func AnswerChunks(buf []byte, network NetworkID, update uint64, config Dictionary, signer Signer, yield func(chunk []byte)) {
-	if len(config) > maxChunk {
-		Chunks(network, update, config, signer, yield)
+	if chunk, fits := AppendUnsignedChunk(buf[:0], network, config); fits {
+		yield(chunk)
 		return
 	}
-	yield(appendChunkData(buf[:0], network, config))
+	Chunks(network, update, config, signer, yield)
+}
+
+// AppendUnsignedChunk appends a whole configuration as a chunk that ends after its data, if it fits into one. Clients accept that form only
+// in a packet of the controller itself, whose MAC proves the sender. They take the ID of that packet as the update ID.
+func AppendUnsignedChunk(b []byte, network NetworkID, config Dictionary) (_ []byte, fits bool) {
+	if len(config) > maxChunk {
+		return b, false
+	}
+	return appendChunkData(b, network, config), true
 }
 
 // AppendRevocations appends the payload of a NETWORK_CREDENTIALS packet that holds revocations and nothing else. A device reads

@@ -397,6 +397,7 @@ func (m *member) wire() error {
 	m.root = packetpath.New(o)
 	m.steering = steering.New(m.root, c, m.dir, m.log)
 	m.networks = controller.New(m.dir.Identity, c, m.log)
+	m.networks.SetMemory(m.platform.Memory)
 	m.networks.Admin().SetFileTables(records.FileTables())
 	m.networks.Admin().SetHolders(admission.Holders{})
 	m.root.SetController(m.networks)

@@ -153,7 +153,7 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 	case vl1.VerbNetworkConfig:
 		if d.joined != nil {
 			d.joined.heard(p.Payload(), from.Addr(), true)
-			d.sendTo(from, d.Seal(vl1.AppendOKEcho(d.Packet(vl1.VerbOK), p.ID(), confirmationOf(p.Payload()))))
+			d.sendTo(from, d.Seal(vl1.AppendOKEcho(d.Packet(vl1.VerbOK), p.ID(), confirmationOf(p))))
 		}
 	case vl1.VerbError:
 		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {

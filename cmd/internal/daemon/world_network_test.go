@@ -78,8 +78,12 @@ func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 }
 
 // confirmationOf returns the body with which a client confirms a pushed configuration: the IDs of the network and of the update.
-func confirmationOf(chunk []byte) []byte {
+func confirmationOf(p vl1.Packet) []byte {
+	chunk := p.Payload()
 	trailer := chunk[10+binary.BigEndian.Uint16(chunk[8:]):]
+	if len(trailer) == 0 { // it is not signed
+		return binary.BigEndian.AppendUint64(slices.Clone(chunk[:8]), p.ID())
+	}
 	return slices.Concat(chunk[:8], trailer[1:9])
 }
 

@@ -26,7 +26,7 @@ func (l *laptop) loseConfigurations(loses bool) {
 // joinTwoSites adds a watched device, and one in another range of public addresses.
 func (l *lan) joinTwoSites(h *host) []*laptop {
 	l.Helper()
-	watched, other := l.joinFrom(h, "203.0.113.7"), l.joinFrom(h, "198.51.100.7")
+	watched, other := l.joinFrom(h, "81.2.69.7"), l.joinFrom(h, "89.160.20.7")
 	to := network.Device{Network: l.id, Address: watched.id.Address, WatchSeconds: uint32(network.MinWatch.Seconds())}
 	l.change(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceWatch, To: to}}})
 	time.Sleep(time.Minute) // the leader records them

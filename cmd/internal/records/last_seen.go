@@ -1,6 +1,8 @@
 package records
 
 import (
+	"math"
+
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/packetpath/lastseen"
@@ -9,7 +11,7 @@ import (
 // A restore does not take back when a device was last seen, or that it was reported as offline.
 var _ = declare(Bookkeeping, Collection[deviceLastSeen]{
 	Name: record.LastSeen, Noun: "last contact of a device", Level: network.InventoryLevel, PerNetwork: true,
-	Limit: 2_000_000, // the devices that a member remembers
+	Limit: math.MaxInt32, // one for each device
 	Revive: func(then *deviceLastSeen) *deviceLastSeen {
 		then.Online, then.SilentSince = false, 0 // nothing is known about the time after the backup
 		return then

@@ -340,13 +340,17 @@ func (f *fleet) setReady(d *device) {
 // takePush confirms a configuration that was pushed. zerotier-one answers each request so.
 func (f *fleet) takePush(i int, pkt vl1.Packet) {
 	chunk := pkt.Payload()
-	_, trailer := splitChunk(chunk)
-	const flagsAndID = 9
-	if len(trailer) < flagsAndID {
+	config, trailer := splitChunk(chunk)
+	if config == nil {
 		return
 	}
+	const flagsAndID = 9
+	update := binary.BigEndian.AppendUint64(nil, pkt.ID()) // of an unsigned chunk
+	if len(trailer) >= flagsAndID {
+		update = trailer[1:flagsAndID]
+	}
 	ok := vl1.AppendOKEcho(f.begin(i, vl1.VerbOK), pkt.ID(), chunk[:8])
-	f.send(i, append(ok, trailer[1:flagsAndID]...))
+	f.send(i, append(ok, update...))
 	f.configure(i, chunk)
 }
 

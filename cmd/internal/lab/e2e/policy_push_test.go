@@ -19,7 +19,8 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// TestPolicyPush gives a network of simulated devices a policy of 20 sentences, and logs when the last one has been sent it.
+// TestPolicyPush gives a network of simulated devices a policy of 20 sentences, and then one more sentence. It logs when the
+// last device has been sent each of them.
 func TestPolicyPush(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")
@@ -44,13 +45,20 @@ func (b binaries) pushPolicy(t *testing.T, count int) {
 	for i := range 18 {
 		text += fmt.Sprintf("future device pc%d\nstaff reaches pc%[1]d on tcp/443\n", i+1)
 	}
+	timePolicy(t, "the first policy", m, a, n, text, count)
+	timePolicy(t, "another sentence", m, a, n, text+"guest reaches pc1 on tcp/80\n", count)
+}
+
+func timePolicy(t *testing.T, what string, m *procs.Member, a *admin.Client, n *admin.Network, text string, count int) {
+	t.Helper()
 	change, err := n.ParseRulesOrPolicy([]byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The histogram counts the first push of a change, and not its repetition.
 	const pushes = "rootd_network_push_seconds_count"
-	before, began := gauge(t, m, pushes), time.Now()
+	const all, cpu = `rootd_network_pushes_total{what="configuration"}`, "process_cpu_seconds_total"
+	before, allBefore, cpuBefore, began := gauge(t, m, pushes), gauge(t, m, all), gauge(t, m, cpu), time.Now()
 	if _, err := a.ChangeNetwork(deadline(t), change); err != nil {
 		t.Fatal(err)
 	}
@@ -64,10 +72,22 @@ func (b binaries) pushPolicy(t *testing.T, count int) {
 	})
 	if !isSentToAll {
 		t.Fatalf("%d of %d devices were sent the policy, the last after %v; %v pushes with the repetitions",
-			sent, count, last.Sub(began), gauge(t, m, `rootd_network_pushes_total{what="configuration"}`))
+			sent, count, last.Sub(began), gauge(t, m, all)-allBefore)
 	}
-	t.Logf("answered with who loses whom after %v, sent to all after %v", answered.Round(time.Millisecond),
-		time.Since(began).Round(time.Millisecond))
+	t.Logf("%s: answered with who loses whom after %v, sent to all after %v, with %.2f s of CPU time", what,
+		answered.Round(time.Millisecond), time.Since(began).Round(time.Millisecond), gauge(t, m, cpu)-cpuBefore)
+	eventually(t, "the repetition", func() bool {
+		return isSteady(t, m, all) && gauge(t, m, all)-allBefore > float64(count)
+	})
+	t.Logf("%s: %v pushes and %.2f s of CPU time with the repetitions", what, gauge(t, m, all)-allBefore, gauge(t, m, cpu)-cpuBefore)
+}
+
+// isSteady reports whether a metric stays the same for a second.
+func isSteady(t *testing.T, m *procs.Member, name string) bool {
+	t.Helper()
+	before := gauge(t, m, name)
+	wait.For(t.Context(), time.Second)
+	return gauge(t, m, name) == before
 }
 
 // networkOfSwarm returns a network when all its simulated devices have their configurations.
