@@ -163,14 +163,44 @@ func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 
 // Attached counts the peers that are attached to a member.
 func Attached(ctx context.Context, state *fsm.State, id table.MemberID) (n int) {
-	EachPeer(ctx, state, func(r *table.Record) {
+	EachPeer(ctx, state, countAttached(state, id, &n))
+	return n
+}
+
+// EstimateAttached is [Attached] by [SamplePeers].
+func EstimateAttached(state *fsm.State, id table.MemberID) int {
+	n := 0
+	estimate := SamplePeers(state, countAttached(state, id, &n))
+	return estimate(n)
+}
+
+func countAttached(state *fsm.State, id table.MemberID, n *int) func(*table.Record) {
+	return func(r *table.Record) {
 		v4, ok4 := state.Attached(r, false)
 		v6, ok6 := state.Attached(r, true)
-		if ok4 && v4 == id || ok6 && v6 == id {
-			n++
+		if (ok4 && v4 == id) || (ok6 && v6 == id) {
+			*n++
 		}
-	})
-	return n
+	}
+}
+
+// SamplePeers calls f for about 100,000 peers, or for all if there are fewer. estimate turns a count among them into one among all. The
+// table is in the order of a hash, so its first peers are a fair sample.
+func SamplePeers(state *fsm.State, f func(*table.Record)) (estimate func(int) int) {
+	const sample = 100_000
+	cursor, read, done := uint64(0), 0, false
+	for !done && read < sample {
+		cursor, done = state.Table().Scan(cursor, sample-read, func(r *table.Record) {
+			read++
+			f(r)
+		})
+	}
+	return func(n int) int {
+		if done {
+			return n
+		}
+		return int(int64(n) * int64(state.Peers) / int64(read))
+	}
 }
 
 // EachPeer calls f for all peers in the log. It stops early if ctx ends.

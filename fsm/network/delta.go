@@ -29,7 +29,7 @@ type Delta struct {
 	sum          sum // of the old Set with these changes
 }
 
-// DeltaTo returns what differs in a later Set. Usually it takes time in proportion to the networks and to the changed devices.
+// DeltaTo returns what differs in a later Set. Usually it takes time in proportion to the changed networks and devices.
 func (s *Set) DeltaTo(next *Set) *Delta {
 	d := s.get().compare(next.get(), false)
 	if d.sum != d.next.sum { // some entries, such as a correction of the clock, change devices without marking them
@@ -49,27 +49,24 @@ func (s *Set) compare(next *Set, thorough bool) *Delta {
 			}
 		}
 	}
-	before := slices.Collect(s.Networks())
-	for e := range next.Networks() {
-		for ; len(before) > 0 && before[0].ID < e.ID; before = before[1:] {
-			d.dropNetwork(before[0])
+	for old, e := range next.ChangedNetworks(s) {
+		if e == nil {
+			d.dropNetwork(old)
+			continue
 		}
-		old := &Entry{}
-		if len(before) > 0 && before[0].ID == e.ID {
-			old, before = before[0], before[1:]
-		}
+		old = cmp.Or(old, &Entry{})
 		d.putNetwork(old.Network, e.Network)
-		if lost := old.Devices + added[e.ID] - e.Devices; thorough || (old != e && lost != 0 && !d.dropRevoked(e.ID, lost)) {
+		if lost := old.Devices + added[e.ID] - e.Devices; !thorough && lost != 0 && !d.dropRevoked(e.ID, lost) {
 			d.dropDevices(e.ID)
 		}
-		if thorough {
+	}
+	if thorough {
+		for e := range next.Networks() {
+			d.dropDevices(e.ID)
 			for dev := range next.Devices(e.ID) {
 				d.putDevice(dev)
 			}
 		}
-	}
-	for _, e := range before {
-		d.dropNetwork(e)
 	}
 	return d
 }

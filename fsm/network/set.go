@@ -27,6 +27,7 @@ type Set struct {
 	classed  ordered.Tree[classMember]
 
 	admissions Admissions
+	trail      *trail // of networks; nil: unknown
 
 	controllers []Controller // ascending by address
 	revocations []Revocation // ascending by index

@@ -120,6 +120,7 @@ func (w *Writer) putNetwork(n *Network) {
 	e.full = &fullPools{}
 	w.s.sum.add(n.hash())
 	w.s.networks.ReplaceOrInsert(e)
+	w.s.trail = w.s.trail.with(n.ID)
 	w.own = e
 	w.touch()
 }
@@ -152,6 +153,7 @@ func (w *Writer) deleteNetwork(id vl2.NetworkID) {
 		w.s.sum.remove(e.Network.hash())
 		w.unlinkServices(e.Network)
 		w.s.networks.Delete(e)
+		w.s.trail = w.s.trail.with(id)
 	}
 	w.own = nil
 	w.touch()
@@ -264,6 +266,7 @@ func (w *Writer) entry(id vl2.NetworkID) *Entry {
 		}
 		c := *e
 		w.s.networks.ReplaceOrInsert(&c)
+		w.s.trail = w.s.trail.with(id)
 		w.own = &c
 	}
 	return w.own

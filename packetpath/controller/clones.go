@@ -155,11 +155,11 @@ func (c *Controller) cloneProblems() (all []problem.Problem) {
 	return all
 }
 
-// nameInBrackets returns " (laptop)" for a device that has a name in any network.
+// nameInBrackets returns " (laptop)" for a device that has a name in a network that authorizes it.
 func (c *Controller) nameInBrackets(a vl1.Address) string {
 	nets := c.view.State().Networks
-	for n := range nets.Networks() {
-		if d, ok := nets.Device(n.ID, a); ok && d.Name != "" {
+	for id := range nets.Authorizing(a) {
+		if d, ok := nets.Device(id, a); ok && d.Name != "" {
 			return " (" + d.Name + ")"
 		}
 	}

@@ -144,12 +144,16 @@ func (f *follower) changes(state *fsm.State) {
 	f.old = next
 	f.open(next, f.root)
 	forgotten := f.shutOut.update(old, state)
-	for n := range next.Networks() {
-		was, existed := old.Network(n.ID)
-		if existed && was != n {
+	var deleted []vl2.NetworkID
+	for was, n := range next.ChangedNetworks(old) {
+		if n == nil {
+			deleted = append(deleted, was.ID)
+			continue
+		}
+		if was != nil {
 			f.networkChanged(was, n)
 		}
-		if !existed || was.Public && !n.Public { // its devices did not get the revocations, or did not need them
+		if was == nil || (was.Public && !n.Public) { // its devices did not get the revocations, or did not need them
 			f.shutOut.repeat(n.ID, state.CertificateTime())
 		}
 	}
@@ -164,10 +168,8 @@ func (f *follower) changes(state *fsm.State) {
 		}
 		f.toDevice(k, reasonRefusal)
 	}
-	for n := range old.Networks() {
-		if _, ok := next.Network(n.ID); !ok {
-			f.deliveries.toDeletedNetwork(n.ID, old, f.changedAt())
-		}
+	for _, id := range deleted {
+		f.deliveries.toDeletedNetwork(id, old, f.changedAt())
 	}
 }
 

@@ -37,14 +37,12 @@ func (c *Controller) rollCall(ctx context.Context) {
 	for pause := time.Duration(0); wait.For(ctx, pause) && wait.Tick(ctx, rollCallEvery); {
 		c.endExpecting()
 		nets, began := c.view.State().Networks, time.Now()
-		if nets != old {
-			for n := range nets.Networks() {
-				if _, known := old.Network(n.ID); !known {
-					until[n.ID] = began.Add(rollCallFor)
-				}
+		for was, n := range nets.ChangedNetworks(old) {
+			if was == nil {
+				until[n.ID] = began.Add(rollCallFor)
 			}
-			old = nets
 		}
+		old = nets
 		maps.DeleteFunc(until, func(_ vl2.NetworkID, end time.Time) bool { return began.After(end) })
 		for id := range until {
 			c.callDevices(ctx, out, nets, id, (*device).dueFirst)

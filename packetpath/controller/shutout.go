@@ -98,8 +98,8 @@ func (s shutOut) update(old *network.Set, state *fsm.State) (forgotten []deviceK
 // addWidened lists devices again whose certificates had become too old, but are accepted in the larger window of their network.
 func (s shutOut) addWidened(old *network.Set, state *fsm.State) {
 	nets, since := state.Networks, oldestAccepted(state)
-	for n := range nets.Networks() {
-		if was, known := old.Network(n.ID); !known || n.EffectiveWindow() <= was.EffectiveWindow() {
+	for was, n := range nets.ChangedNetworks(old) {
+		if was == nil || n == nil || n.EffectiveWindow() <= was.EffectiveWindow() {
 			continue
 		}
 		for _, r := range nets.Revocations(0) {
@@ -155,9 +155,9 @@ func (s shutOut) addForgotten(old *network.Set, state *fsm.State, gained map[vl2
 		}
 	}
 	threshold := lostThreshold(old, state)
-	for was := range old.Networks() {
-		n, exists := next.Network(was.ID)
-		if exists && n.Authorized == was.Authorized+gained[was.ID] {
+	for was, n := range next.ChangedNetworks(old) {
+		exists := n != nil
+		if was == nil || (exists && n.Authorized == was.Authorized+gained[was.ID]) {
 			continue
 		}
 		for d := range old.Devices(was.ID) {

@@ -114,3 +114,25 @@ func TestChangeOfOneDeviceReadsFewOthers(t *testing.T) {
 		}
 	}
 }
+
+// status makes the calls of a status, and of a scrape of the metrics.
+func (l *largeNetwork) status() {
+	l.ListFlaws()
+	l.ListProblems()
+	l.WatchedDevices()
+}
+
+// BenchmarkStatusAfterAChange includes the change of one device. BenchmarkChangeOfOneDevice has that alone.
+func BenchmarkStatusAfterAChange(b *testing.B) {
+	for _, devices := range []int{10_000, 100_000} {
+		l := newLargeNetwork(b, devices)
+		l.status()
+		l.flaws.isRunning, l.addressProblems.isRunning = true, true
+		b.Run(fmt.Sprint(devices), func(b *testing.B) {
+			for b.Loop() {
+				l.changeOne(b, changesOfOneDevice[0].change)
+				l.status()
+			}
+		})
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"weak"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
@@ -63,37 +62,31 @@ func leftOver(n *network.Network, d *network.Device, ip netip.Addr) bool {
 	return getsAnother || len(n.Addresses(d)) > 0
 }
 
-// flawCache has the result of [Service.ListFlaws] for one state.
-type flawCache struct {
-	of       weak.Pointer[network.Set] // it must not keep an old state in memory
-	problems []problem.Problem
-}
-
 // ListFlaws returns the first few settings of networks that cannot work. Front ends cannot show warnings, so this is where their users
-// learn of them. Unlike [Service.ListProblems], it reads all devices after each change.
-func (svc *Service) ListFlaws() []problem.Problem {
+// learn of them.
+func (svc *Service) ListFlaws() (all []problem.Problem) {
 	const most = 5
-	set := svc.view.State().Networks
-	if last := svc.flaws.Load(); last != nil && last.of == weak.Make(set) {
-		return slices.Clone(last.problems)
-	}
-	var all []problem.Problem
-	for n := range set.Networks() {
-		for _, e := range brokenIn(set, n) {
-			kind := problem.NetworkSettingBroken
-			if e.Kind == problem.PolicyOutdated.Code {
-				kind = problem.PolicyOutdated
-			}
-			all = append(all, kind.Newf(n.ID.String(), "network %s (%s): %s", n.ID, n.Name, e.Text))
-		}
+	for _, found := range svc.flaws.list(svc.networks) {
+		all = append(all, found...)
 		if len(all) > most {
 			const more = "more settings of networks cannot work: rootctl network show NETWORK lists them"
-			all = append(all[:most], problem.NetworkSettingBroken.New("", more))
-			break
+			return append(all[:most], problem.NetworkSettingBroken.New("", more))
 		}
 	}
-	svc.flaws.Store(&flawCache{weak.Make(set), all})
-	return slices.Clone(all)
+	return all
+}
+
+func (svc *Service) networks() *network.Set { return svc.view.State().Networks }
+
+func flawProblems(set *network.Set, n *network.Entry) (all []problem.Problem) {
+	for _, e := range brokenIn(set, n) {
+		kind := problem.NetworkSettingBroken
+		if e.Kind == problem.PolicyOutdated.Code {
+			kind = problem.PolicyOutdated
+		}
+		all = append(all, kind.Newf(n.ID.String(), "network %s (%s): %s", n.ID, n.Name, e.Text))
+	}
+	return all
 }
 
 // ListProblems returns the first few problems of networks that the operator must fix.
@@ -102,29 +95,34 @@ func (svc *Service) ListProblems() (all []problem.Problem) {
 		all = append(all, problem.TakeoverFailing.New("", *why))
 	}
 	const most = 3
-	nets, more := svc.view.State().Networks, 0
-	for n := range nets.Networks() {
-		for i := range n.Services {
-			s := &n.Services[i]
-			if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 && len(all) <= most {
-				all = append(all, problem.ServiceWithoutRoute.Newf(n.ID.String()+"/"+s.Name,
-					"network %s (%s): no route covers %s of service %s: see rootctl network set --help",
-					n.ID, n.Name, s.Addresses[lost], s.Name))
-			}
-		}
-		devices, why := nets.Unassigned(n)
-		switch {
-		case devices == 0:
-		case more > 0 || len(all) > most:
+	more := 0
+	for _, p := range slices.Concat(svc.addressProblems.list(svc.networks)...) {
+		if len(all) <= most {
+			all = append(all, p)
+		} else if p.Is(problem.DevicesWithoutAddress) {
 			more++
-		default:
-			all = append(all, problem.DevicesWithoutAddress.Newf(n.ID.String(),
-				"network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help",
-				n.ID, n.Name, devices, why))
 		}
 	}
 	if more > 0 {
 		all = append(all, problem.DevicesWithoutAddress.Newf("", "more networks with authorized devices without an address: %d", more))
 	}
 	return slices.Concat(all, svc.gatewayProblems(), svc.offlineProblems())
+}
+
+// addressProblems returns the services that no route covers, and whether devices get no address.
+func addressProblems(set *network.Set, n *network.Entry) (all []problem.Problem) {
+	for i := range n.Services {
+		s := &n.Services[i]
+		if lost := slices.IndexFunc(s.Addresses, func(ip netip.Addr) bool { return !n.Reaches(ip) }); lost >= 0 {
+			all = append(all, problem.ServiceWithoutRoute.Newf(n.ID.String()+"/"+s.Name,
+				"network %s (%s): no route covers %s of service %s: see rootctl network set --help",
+				n.ID, n.Name, s.Addresses[lost], s.Name))
+		}
+	}
+	if devices, why := set.Unassigned(n); devices > 0 {
+		all = append(all, problem.DevicesWithoutAddress.Newf(n.ID.String(),
+			"network %s (%s): authorized devices without an address: %d; %s: see rootctl network set --help",
+			n.ID, n.Name, devices, why))
+	}
+	return all
 }

@@ -46,6 +46,7 @@ func (svc *Service) recordLastSeen(ctx context.Context) {
 		state := svc.view.State()
 		if !svc.cluster.IsLeader() || state.Feature() < network.InventoryLevel {
 			r = nil
+			svc.watchedDevices() // the index must not keep an old state in memory
 			svc.holdsAlerts.Store(false)
 			continue
 		}
@@ -133,7 +134,7 @@ func (r *recorder) dueDevices(state *fsm.State) (devices []found, isFull bool) {
 	if !areNewcomersDue && now.Sub(r.polledWatched) < pollSomeEvery {
 		return nil, false
 	}
-	r.polledWatched, devices = now, slices.Clone(r.watchedDevices(nets))
+	r.polledWatched, devices = now, slices.Clone(r.watchedDevices())
 	if !areNewcomersDue {
 		return devices, false
 	}

@@ -124,9 +124,10 @@ type Service struct {
 	holders    Holders // may be nil
 
 	health          gateway.HealthCache
-	takeoverProblem atomic.Pointer[string]    // nil: none
-	flaws           atomic.Pointer[flawCache] // see [Service.ListFlaws]
-	watched         atomic.Pointer[watchedIndex]
+	takeoverProblem atomic.Pointer[string] // nil: none
+	flaws           findings
+	addressProblems findings
+	watched         watchedIndex
 	ledger          atomic.Pointer[decodedLedger]
 	holdsAlerts     atomic.Bool // this member leads: see [lastseen.Tracker.HoldsAlerts]
 }
@@ -134,6 +135,7 @@ type Service struct {
 // New returns a service, whose rules then judge all changes of networks in the log. It starts nothing.
 func New(o Options) *Service {
 	svc := &Service{self: o.Root, view: o.View, log: o.Log, cluster: o.Cluster, presence: o.Presence, out: o.Logger}
+	svc.flaws.check, svc.addressProblems.check = flawProblems, addressProblems
 	guarded, isGuarded := o.Log.(guard.Guarded)
 	if !isGuarded {
 		wrapper := guard.Around(o.View, func(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
@@ -167,6 +169,8 @@ func (svc *Service) Run(ctx context.Context) {
 	wg.Go(func() { svc.inherit(ctx) })
 	wg.Go(func() { svc.watchEnds(ctx) })
 	wg.Go(func() { svc.recordLastSeen(ctx) })
+	wg.Go(func() { svc.flaws.run(ctx, svc.networks) })
+	wg.Go(func() { svc.addressProblems.run(ctx, svc.networks) })
 	wg.Wait()
 }
 

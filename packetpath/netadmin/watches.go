@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
-	"weak"
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/lastseen"
@@ -17,27 +17,53 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// watchedIndex has the watched devices of one state, because finding them takes a pass over all devices.
+// watchedIndex has the watched devices of one state. It follows the changes, because finding them again takes a pass over all devices.
 type watchedIndex struct {
-	of      weak.Pointer[network.Set]
-	devices []found
+	mu      sync.Mutex // guards the following
+	set     *network.Set
+	devices []found // is replaced, and never changed
 }
 
 // watchedDevices returns the watched devices that have connected at least once, by network and address. Callers must not change the list.
-func (svc *Service) watchedDevices(nets *network.Set) []found {
-	if index := svc.watched.Load(); index != nil && index.of.Value() == nets {
-		return index.devices
+func (svc *Service) watchedDevices() []found {
+	index := &svc.watched
+	index.mu.Lock()
+	defer index.mu.Unlock()
+	if nets := svc.networks(); nets != index.set {
+		index.set, index.devices = nets, watchedAfter(index.devices, index.set, nets)
 	}
-	index := &watchedIndex{of: weak.Make(nets)}
-	for n := range nets.Networks() {
-		for d := range nets.Devices(n.ID) {
-			if isRemembered(d) && n.WatchOf(d) > 0 {
-				index.devices = append(index.devices, found{n, d})
+	return index.devices
+}
+
+// watchedAfter returns the watched devices of a state, given those of an earlier one.
+func watchedAfter(watched []found, old, nets *network.Set) (next []found) {
+	consider := func(id vl2.NetworkID, d *network.Device) {
+		if n, ok := nets.Network(id); ok && d != nil && isRemembered(d) && n.WatchOf(d) > 0 {
+			next = append(next, found{n, d})
+		}
+	}
+	for _, f := range watched {
+		d, _ := nets.Device(f.in.ID, f.d.Address)
+		consider(f.in.ID, d)
+	}
+	for was, n := range nets.ChangedNetworks(old) {
+		if n != nil && (was == nil || !slices.Equal(was.Watches, n.Watches)) {
+			for d := range nets.Devices(n.ID) {
+				if isRemembered(d) && n.WatchOf(d) > 0 {
+					next = append(next, found{n, d})
+				}
 			}
 		}
 	}
-	svc.watched.Store(index)
-	return index.devices
+	if old != nil {
+		for d := range nets.ChangedDevices(old.Changed()) {
+			consider(d.Network, d)
+		}
+	}
+	slices.SortFunc(next, func(a, b found) int {
+		return cmp.Or(cmp.Compare(a.in.ID, b.in.ID), cmp.Compare(a.d.Address, b.d.Address))
+	})
+	return slices.Compact(next)
 }
 
 // WatchedDevice is a watched device, and whether it is reported as offline.
@@ -51,7 +77,7 @@ type WatchedDevice struct {
 // WatchedDevices returns the watched devices, by network and address. All members return the same.
 func (svc *Service) WatchedDevices() (all []WatchedDevice) {
 	state := svc.view.State()
-	for _, f := range svc.watchedDevices(state.Networks) {
+	for _, f := range svc.watchedDevices() {
 		logged := lastseen.Read(state.Records, keyOf(f.d))
 		all = append(all, WatchedDevice{f.in.ID, f.d.Address, f.d.Name, logged.HasActiveAlert()})
 	}

@@ -26,7 +26,8 @@ type announced struct {
 // announce sends these answers until ctx ends.
 func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
 	sentAt := map[announced]time.Time{}
-	for wait.Tick(ctx, announceTick) {
+	for took := time.Duration(0); wait.For(ctx, 50*took) && wait.Tick(ctx, announceTick); { // at most 2 % of a processor
+		began := time.Now()
 		nodes := s.nodes.Load()
 		if nodes == nil {
 			continue
@@ -43,6 +44,7 @@ func (s *Services) announce(ctx context.Context, out *packetpath.Messenger) {
 				delete(sentAt, k)
 			}
 		}
+		took = time.Since(began)
 		out.Flush()
 	}
 }

@@ -198,15 +198,15 @@ func (a answers) Peer(ctx context.Context, who vl1.Address) (*admin.Peer, error)
 // Peers implements [admin.Source].
 func (a answers) Peers(ctx context.Context, f admin.PeerFilter, yield func(*admin.Peer) error) error {
 	state, prefix, n := a.View().State(), strings.ToLower(f.Prefix), 0
+	first, last, err := vl1.ParseAddressRange(prefix)
+	if err != nil {
+		return nil //nolint:nilerr // no address begins so
+	}
 	describer := a.m.newPeerDescriber(state)
 	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
 		var batch []table.Record
 		for !done && len(batch) < sessionsAtOnce/2 && ctx.Err() == nil { // each batch costs a round trip to the other members
-			cursor, done = state.Table().Scan(cursor, sessionsAtOnce/2, func(r *table.Record) {
-				if strings.HasPrefix(r.Address.String(), prefix) {
-					batch = append(batch, *r)
-				}
-			})
+			cursor, done = state.Table().ScanRange(first, last, cursor, sessionsAtOnce/2, func(r *table.Record) { batch = append(batch, *r) })
 		}
 		for _, p := range describer.describe(ctx, batch...) {
 			served := p.State == admin.PeerConfirmed || p.State == admin.PeerElsewhere
@@ -298,14 +298,14 @@ func (a answers) PeerPage(ctx context.Context, q *admin.PeerQuery) (*admin.PeerP
 	return page, ctx.Err()
 }
 
-// PeerPlaces implements [admin.PeerMapper].
+// PeerPlaces implements [admin.PeerMapper]. For a large cluster, the numbers are estimates.
 func (a answers) PeerPlaces(ctx context.Context) (*admin.PeerPlaces, error) {
 	type square struct {
 		lat, lon int
 		member   table.MemberID
 	}
 	state, counts, out := a.View().State(), map[square]int{}, &admin.PeerPlaces{Places: []admin.PeerPlace{}}
-	cluster.EachPeer(ctx, state, func(r *table.Record) {
+	estimate := cluster.SamplePeers(state, func(r *table.Record) {
 		id, ok := state.Attached(r, false)
 		if !ok {
 			id, ok = state.Attached(r, true)
@@ -319,9 +319,12 @@ func (a answers) PeerPlaces(ctx context.Context) (*admin.PeerPlaces, error) {
 			counts[square{int(math.Floor(p.Lat / admin.PlaceSize)), int(math.Floor(p.Lon / admin.PlaceSize)), id}]++
 		}
 	})
+	out.Unknown = estimate(out.Unknown)
 	middle := func(n int) float64 { return (float64(n) + 0.5) * admin.PlaceSize }
 	for s, n := range counts {
-		out.Places = append(out.Places, admin.PeerPlace{Latitude: middle(s.lat), Longitude: middle(s.lon), Member: state.MemberName(s.member), Peers: n})
+		out.Places = append(out.Places, admin.PeerPlace{
+			Latitude: middle(s.lat), Longitude: middle(s.lon), Member: state.MemberName(s.member), Peers: estimate(n),
+		})
 	}
 	slices.SortFunc(out.Places, func(a, b admin.PeerPlace) int {
 		return cmp.Or(cmp.Compare(b.Peers, a.Peers), cmp.Compare(a.Latitude, b.Latitude), cmp.Compare(a.Longitude, b.Longitude), strings.Compare(a.Member, b.Member))
