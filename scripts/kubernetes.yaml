@@ -28,7 +28,7 @@ spec:
       dnsPolicy: ClusterFirstWithHostNet
       automountServiceAccountToken: false
       enableServiceLinks: false # those of a Service named rootd would look like settings
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 3600 # rootd ends by itself when its devices have moved
       # Do not add fsGroup: it opens the keys to the group, and rootd then refuses them.
       securityContext:
         runAsUser: 0 # for port 443

@@ -31,9 +31,11 @@ func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Dr
 	if err != nil {
 		return nil, err
 	}
-	d := &admin.Drain{
-		Member: o.Name, ID: uint16(o.ID), State: cluster.DrainName(o.Drain), Active: s.active(ctx, o), Attached: cluster.Attached(ctx, state, o.ID),
-		Open: openTo(state, o.ID),
+	d := &admin.Drain{Member: o.Name, ID: uint16(o.ID), State: cluster.DrainName(o.Drain), Active: s.active(ctx, o), Open: openTo(state, o.ID)}
+	if plan || d.Active == 0 {
+		d.Attached = cluster.Attached(ctx, state, o.ID)
+	} else { // commands ask all the time
+		d.Attached = cluster.EstimateAttached(state, o.ID)
 	}
 	if o.DrainSince != 0 {
 		d.Since = time.UnixMilli(o.DrainSince).UTC()
@@ -158,8 +160,8 @@ func (s *Steering) mayDrain(ctx context.Context, what string, o *fsm.Member, opt
 	return s.cluster.Roots.Serve(ctx, what, opts.Alone)
 }
 
-// removalDrain limits the wait for the peers of a member that is removed. The rest fail over.
-const removalDrain = 15 * time.Second
+// removalPatience is how long the removal of a member waits for a drain that makes no progress. The remaining peers fail over.
+const removalPatience = 15 * time.Second
 
 // drainBeforeRemoval hands off the peers of a running member. undo lets it serve again, if the removal fails.
 func (s *Steering) drainBeforeRemoval(ctx context.Context, m *fsm.Member) (undo func()) {
@@ -167,16 +169,26 @@ func (s *Steering) drainBeforeRemoval(ctx context.Context, m *fsm.Member) (undo 
 	if s.active(ctx, m) <= 0 || !hasSuccessor(s.cluster.View().State(), m.ID) {
 		return undo
 	}
-	draining, cancel := context.WithTimeout(ctx, removalDrain)
-	defer cancel()
 	if !m.Draining() {
 		undo = func() { s.undrain(context.WithoutCancel(ctx), m.ID) }
-		if _, err := s.cluster.Propose(draining, &fsm.MemberSet{ID: m.ID, SetDrain: true, Drain: fsm.DrainStopping}); err != nil {
+		if s.beginLastDrain(ctx, m.ID, removalPatience) != nil {
 			return undo // the removal reports what is wrong with the log
 		}
 	}
-	wait.Until(draining, lookEvery, func() bool { return s.active(draining, m) <= 0 })
+	progress := wait.Progress{Patience: removalPatience}
+	progress.Await(ctx, lookEvery, func() (int, bool) {
+		state := s.cluster.View().State()
+		return s.active(ctx, m), state.StatusOf(m.ID) == fsm.StatusUp && hasSuccessor(state, m.ID)
+	})
 	return undo
+}
+
+// beginLastDrain starts the drain of a member that is about to stop.
+func (s *Steering) beginLastDrain(ctx context.Context, id table.MemberID, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	_, err := s.cluster.Propose(ctx, &fsm.MemberSet{ID: id, SetDrain: true, Drain: fsm.DrainStopping})
+	return err
 }
 
 func (s *Steering) undrain(ctx context.Context, id table.MemberID) {
@@ -187,39 +199,43 @@ func (s *Steering) undrain(ctx context.Context, id table.MemberID) {
 	}
 }
 
-// DrainBeforeStop hands off as many of this member's peers as possible within a time limit.
+// OnDrainBeforeStop sets a function that learns, about once a second, how many peers a member that stops has left. Call it before
+// [Steering.DrainBeforeStop].
+func (s *Steering) OnDrainBeforeStop(report func(left, total int)) { s.reportDrain = report }
+
+// DrainBeforeStop hands off this member's peers, until that has made no progress for a limit. A limit of 0 hands off none.
 func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
+	const reportEvery, logEvery = time.Second, 5 * time.Second
 	id, state := s.cluster.ID(), s.cluster.View().State()
 	self, ok := state.Member(id)
 	before := s.root.Staying()
 	if limit == 0 || !ok || before == 0 || !hasSuccessor(state, id) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	began := time.Now()
 	if !self.Draining() {
-		if _, err := s.cluster.Propose(ctx, &fsm.MemberSet{ID: id, SetDrain: true, Drain: fsm.DrainStopping}); err != nil {
+		if err := s.beginLastDrain(ctx, id, limit); err != nil {
 			s.log.Warn("not drained before the stop", "peers", before, "error", err)
 			return
 		}
 	}
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	for left := before; ; left = s.root.Staying() {
-		if left == 0 {
-			s.log.Info("drained", "peers", before, "duration", time.Since(began))
-			return
+	progress, reported, logged := wait.Progress{Patience: limit}, time.Time{}, began
+	left := progress.Await(ctx, lookEvery, func() (int, bool) {
+		left := s.root.Staying()
+		if s.reportDrain != nil && time.Since(reported) >= reportEvery {
+			reported = time.Now()
+			s.reportDrain(left, before)
 		}
-		select {
-		case <-tick.C:
-			if hasSuccessor(s.cluster.View().State(), id) {
-				continue
-			}
-		case <-ctx.Done():
+		if time.Since(logged) >= logEvery {
+			logged = time.Now()
+			s.log.Info("handing off devices before the stop", "peers", left, "duration", time.Since(began))
 		}
 		// All members may stop at the same time. The sooner they do, the sooner they are back.
+		return left, hasSuccessor(s.cluster.View().State(), id)
+	})
+	if left > 0 {
 		s.log.Warn("stopping before all devices were handed off", "peers", left, "duration", time.Since(began))
 		return
 	}
+	s.log.Info("drained", "peers", before, "duration", time.Since(began))
 }

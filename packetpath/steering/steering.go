@@ -40,6 +40,8 @@ type Steering struct {
 	cluster  *cluster.Cluster
 	dir      *datadir.Dir
 	log      *slog.Logger
+
+	reportDrain func(left, total int) // may be nil
 }
 
 var (

@@ -32,7 +32,7 @@ type Drain struct {
 	ID       uint16    `json:"id"`
 	State    string    `json:"state"`
 	Since    time.Time `json:"since,omitzero"`
-	Attached int       `json:"attached"` // peers that are attached to it in the log
+	Attached int       `json:"attached"` // peers attached to it in the log; above 100,000 in all, an estimate while some are active
 	Active   int       `json:"active"`   // attached peers that still send to it; -1 = the member does not answer
 	// Open lists the members that can take its peers.
 	Open []string     `json:"open"`

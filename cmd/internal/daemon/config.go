@@ -139,7 +139,7 @@ type CryptoConfig struct {
 // PeersConfig configures the sessions of peers at this member.
 type PeersConfig struct {
 	KeepWarm    time.Duration `key:"keep_warm" default:"25s" limits:"5s..10m or 0s" help:"Send an ECHO after this silence, so that the device's NAT stays open. 0s: never."`
-	DrainAtStop time.Duration `key:"drain_at_stop" default:"10s" limits:"1s..10m or 0s" help:"Longest time to hand off devices before rootd stops. 0s: stop at once."`
+	DrainAtStop time.Duration `key:"drain_at_stop" default:"10s" limits:"1s..10m or 0s" help:"A stop hands off devices until that has made no progress for so long. 0s: stop at once."`
 	MaxSessions int           `key:"max_sessions" default:"0" limits:"0..1073741824" help:"Devices with a session at this member; strangers give way. 0: one per 8 KiB of memory."`
 	HugePages   bool          `key:"huge_pages" default:"true" help:"Use huge pages for the table of devices."`
 }

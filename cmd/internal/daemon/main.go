@@ -116,26 +116,34 @@ func serveUntilExit(ctx context.Context, process *handover.Process, cfg *Config,
 	return exitOK
 }
 
-// stopWithin is how long rootd may take to stop, besides the time in which it hands peers off. Both together must be less than
-// TimeoutStopSec in scripts/rootd.service.
+// stopWithin is how long rootd may take to stop, besides the time in which it hands peers off. Together with the default of
+// peers.drain_at_stop, it must be less than TimeoutStopSec in scripts/rootd.service.
 const stopWithin = 15 * time.Second
 
 // runAndStop runs rootd until ctx ends. Then it returns even if run does not: on a disk that does not answer, even closing a file can
 // take forever.
 func runAndStop(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) error {
-	done := make(chan error, 1)
-	go func() { done <- run(ctx, process, cfg, stderr) }()
+	done, draining := make(chan error, 1), make(chan struct{}, 1)
+	go func() { done <- run(ctx, process, cfg, stderr, draining) }()
+	return awaitStop(ctx, cfg, done, draining)
+}
+
+// awaitStop returns the result from done. After the end of ctx, each value of draining starts its time limit again.
+func awaitStop(ctx context.Context, cfg *Config, done <-chan error, draining <-chan struct{}) error {
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
-	limit := cfg.Peers.DrainAtStop + stopWithin
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(limit):
-		return fmt.Errorf("stopped by force after %v: something hangs, most likely the disk of %s", limit, cfg.DataDir)
+	for began := time.Now(); ; {
+		select {
+		case err := <-done:
+			return err
+		case <-draining:
+		case <-time.After(cfg.Peers.DrainAtStop + stopWithin):
+			took := time.Since(began).Round(time.Second)
+			return fmt.Errorf("stopped by force after %v: something hangs, most likely the disk of %s", took, cfg.DataDir)
+		}
 	}
 }
 

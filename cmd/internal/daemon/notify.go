@@ -58,6 +58,14 @@ func (n *notifier) stopping() error {
 	return n.send(daemon.SdNotifyStopping)
 }
 
+// stillStopping reports the progress of a stop, and asks for more time than TimeoutStopSec.
+func (n *notifier) stillStopping(status string, more time.Duration) error {
+	if n.send == nil {
+		return nil
+	}
+	return n.send(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d\nSTATUS=%s", more.Microseconds(), status))
+}
+
 const (
 	readyWithin = 5 * time.Second
 	statusEvery = 5 * time.Second // between checks of the status

@@ -120,6 +120,8 @@ type member struct {
 	startProblems  []problem.Problem        // of the configuration and the machine, as they were at the start
 	stagedProblems func() []problem.Problem // nil except in tests: problems whose cause a test cannot make
 
+	draining chan<- struct{} // gets a value while a stop hands off devices; may be nil
+
 	listenBriefly udp.ListenFunc // opens sockets that a successor does not inherit
 	relayPorts    relayPorts
 
@@ -127,13 +129,14 @@ type member struct {
 }
 
 // run runs the member until ctx ends. A member that must repair itself starts again in this process, so it needs no service manager.
-func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer) error {
+func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.Writer, draining chan<- struct{}) error {
 	log, processors := newLogger(cfg.Log, stderr), runtime.GOMAXPROCS(0)
 	for {
 		m := newMember(cfg, cluster.ThisMachine(), log)
 		limitHeap(m.platform.Memory)
 		m.process, m.succession, m.predecessor = process, thisProcess{process}, process.Predecessor
 		shareSockets(m.platform, &process.Sockets)
+		m.draining = draining
 		m.spare = newSpare(cfg.ValidationWorkers())
 		m.addresses = &ownAddresses{m: m}
 		err := m.run(ctx, stderr)

@@ -222,7 +222,20 @@ func (m *member) condition() string {
 // windDown hands clients and leadership to other members.
 func (m *member) windDown(ctx context.Context) {
 	if len(cluster.OthersUp(m.cluster.View().State(), m.cluster.ID())) > 0 {
+		m.steering.OnDrainBeforeStop(m.reportDrain)
 		m.steering.DrainBeforeStop(ctx, m.cfg.Peers.DrainAtStop)
 		m.cluster.HandOver(ctx)
+	}
+}
+
+// reportDrain gives a stop more time, both in [runAndStop] and at the service manager.
+func (m *member) reportDrain(left, total int) {
+	select {
+	case m.draining <- struct{}{}:
+	default:
+	}
+	status := fmt.Sprintf("stopping: %d of %d devices are left to hand off", left, total)
+	if err := m.notify.stillStopping(status, 2*stopWithin); err != nil {
+		m.log.Warn("the service manager may end the stop early", "error", err)
 	}
 }

@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -211,7 +213,7 @@ func memberRemove(ctx context.Context, e *env, name string, o admin.RemoveOption
 			return err
 		}
 	}
-	r, err := e.rootd().RemoveMember(ctx, name, o)
+	r, err := e.removeAfterDrain(ctx, name, o)
 	if err := e.print(r, err, func() {
 		e.printRemoval(r)
 		if r.Done {
@@ -224,6 +226,39 @@ func memberRemove(ctx context.Context, e *env, name string, o admin.RemoveOption
 		return &userError{what: "remove member " + r.Member.Name + ": would be refused", hint: "use --force to override"}
 	}
 	return nil
+}
+
+// removeAfterDrain sends a removal, and shows the drain that rootd begins it with. --timeout counts from the last progress of that drain.
+func (e *env) removeAfterDrain(ctx context.Context, name string, o admin.RemoveOptions) (*admin.Removal, error) {
+	if o.DryRun || !o.Force || e.timeout <= 0 { // without --force, only a member that is down is removed
+		return e.rootd().RemoveMember(ctx, name, o)
+	}
+	patient, line := *e.rootd(), e.newStatusLine()
+	patient.Timeout = 0
+	defer line.done()
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watching.Go(func() {
+		progress, first := wait.Progress{Patience: e.timeout}, 0
+		left := progress.Await(ctx, drainPoll, func() (int, bool) {
+			d, err := e.rootd().Drain(ctx, name, false)
+			if err != nil || d.State == admin.DrainNone {
+				return -1, true
+			}
+			first = max(first, d.Active)
+			if d.Active > 0 {
+				line.set(drainText(d, first))
+			}
+			return d.Active, true
+		})
+		if left == 0 {
+			wait.For(ctx, e.timeout)
+		}
+		cancel(context.DeadlineExceeded)
+	})
+	return patient.RemoveMember(ctx, name, o)
 }
 
 func (e *env) printRemoval(r *admin.Removal) {
@@ -407,7 +442,12 @@ func newLeaderTransfer(e *env) *cobra.Command {
 	}
 }
 
-const drainPoll = 500 * time.Millisecond
+const (
+	drainPoll     = 500 * time.Millisecond
+	drainPatience = 5 * time.Minute // an old client may move only when it next sends a keepalive
+
+	untilStuck time.Duration = math.MaxInt64 // in place of the longest wait for a drain
+)
 
 var errNotDrained = errors.New("the drain continues in the background")
 
@@ -429,12 +469,16 @@ func newMemberDrain(e *env) *cobra.Command {
 			if plan {
 				return e.drainPlan(cmd.Context(), args[0])
 			}
+			if !cmd.Flags().Changed("wait") {
+				timeout = untilStuck
+			}
 			return e.drain(cmd.Context(), args[0], timeout, noWait, alone)
 		},
 	}
 	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing") // see renamedFlags
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return at once; the drain continues")
-	c.Flags().DurationVar(&timeout, "wait", 30*time.Minute, "longest wait; after it the command fails and the drain continues")
+	c.Flags().DurationVar(&timeout, "wait", 0,
+		"longest wait; after it the command fails and the drain continues. Without it, the command waits as long as devices move")
 	outageFlag(c, &alone)
 	return c
 }
@@ -480,6 +524,11 @@ func activeText(d *admin.Drain) string {
 	return fmt.Sprintf("%s active", count(d.Active))
 }
 
+// drainText shows the progress of a drain that began with some active devices.
+func drainText(d *admin.Drain, first int) string {
+	return fmt.Sprintf("%s: %s to go to %s, %s gone", d.Member, activeText(d), strings.Join(d.Open, ", "), count(max(0, first-d.Active)))
+}
+
 func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noWait, alone bool) error {
 	d, err := e.rootd().SetDrain(ctx, name, true, admin.DrainOptions{Alone: alone})
 	if err != nil {
@@ -489,23 +538,36 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 		return e.print(d, nil, func() { e.printf("member %s is draining; %s\n", d.Member, activeText(d)) })
 	}
 	began, first := e.now(), d.Active
-	whole, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
+	whole, progress := ctx, wait.Progress{Patience: drainPatience}
+	if timeout != untilStuck {
+		var cancel context.CancelFunc
+		whole, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+		progress.Patience = timeout
+	}
 	line := e.newStatusLine()
 	defer line.done()
-	for d.State == admin.DrainNone || d.Active != 0 {
-		if d.State == admin.DrainNone {
-			return &userError{what: fmt.Sprintf("the drain of member %s was stopped by another operator", d.Member)}
-		}
-		line.set(fmt.Sprintf("%s: %s to go to %s, %s gone", d.Member, activeText(d), strings.Join(d.Open, ", "), count(max(0, first-d.Active))))
-		if !wait.For(whole, drainPoll) {
-			return &userError{what: fmt.Sprintf("member %s is not drained: %s", d.Member, activeText(d)), err: errNotDrained, hint: "run the same command again to keep waiting, or stop the drain with rootctl member undrain"}
-		}
-		next, err := e.rootd().Drain(whole, fmt.Sprint(d.ID), false)
-		if err == nil {
+	progress.Await(whole, drainPoll, func() (int, bool) {
+		next, failure := e.rootd().Drain(whole, fmt.Sprint(d.ID), false)
+		if failure == nil {
 			d = next
-		} else if whole.Err() == nil && !errors.Is(err, admin.ErrUnavailable) {
-			return err
+		} else if whole.Err() == nil && !errors.Is(failure, admin.ErrUnavailable) {
+			err = failure
+		}
+		if d.Active != 0 {
+			line.set(drainText(d, first))
+		}
+		return d.Active, err == nil && d.State != admin.DrainNone
+	})
+	switch {
+	case err != nil:
+		return err
+	case d.State == admin.DrainNone:
+		return &userError{what: fmt.Sprintf("the drain of member %s was stopped by another operator", d.Member)}
+	case d.Active != 0:
+		return &userError{
+			what: fmt.Sprintf("member %s is not drained: %s", d.Member, activeText(d)), err: errNotDrained,
+			hint: "run the same command again to keep waiting, or stop the drain with rootctl member undrain",
 		}
 	}
 	line.done()

@@ -67,25 +67,23 @@ func (d *Driver) checkInstalled(t Turn, before *Observation, version string) err
 		cmp.Or(version, "-"))
 }
 
-// drain hands off the member's peers for a limited time. The rest will fail over like after a crash.
+// drain hands off the member's peers for as long as that makes progress. The rest will fail over like after a crash.
 func (c Commands) drain(ctx context.Context, d *Driver, t Turn) error {
 	if err := c.setDrain(ctx, d, t.Cluster, t.Member, true); err != nil {
 		return err
 	}
-	for until := time.Now().Add(d.Fleet.Rollout.Drain); time.Now().Before(until); {
-		state, err := InCluster(ctx, c.Clients, t.Cluster, func(a *admin.Client) (*admin.Drain, error) { return a.Drain(ctx, t.Member, false) })
-		if err != nil {
-			return err
-		}
-		if state.Active <= 0 || len(state.Open) == 0 { // no peers are left, the member is down, or no other member can take them
-			return nil
+	var err error
+	progress := wait.Progress{Patience: d.Fleet.Rollout.Drain}
+	progress.Await(ctx, time.Second, func() (int, bool) {
+		var state *admin.Drain
+		state, err = InCluster(ctx, c.Clients, t.Cluster, func(a *admin.Client) (*admin.Drain, error) { return a.Drain(ctx, t.Member, false) })
+		if err != nil || state.Active <= 0 || len(state.Open) == 0 { // no peers are left, the member is down, or no other member can take them
+			return 0, false
 		}
 		d.Out.Activity(fmt.Sprintf("%s: draining, %d devices left", t.Name(), state.Active))
-		if !wait.For(ctx, time.Second) {
-			return ctx.Err()
-		}
-	}
-	return nil
+		return state.Active, true
+	})
+	return cmp.Or(err, ctx.Err())
 }
 
 // setDrain needs no other root for a rollback: the version that it takes back may have broken that one, too.

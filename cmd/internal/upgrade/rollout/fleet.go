@@ -28,7 +28,7 @@ type Pace struct {
 	Settle   time.Duration `toml:"settle"`   // from a member's return until its metrics are compared; 20s
 	Bake     time.Duration `toml:"bake"`     // between two clusters; 10m
 	Patience time.Duration `toml:"patience"` // longest wait for a member to come back; 3m
-	Drain    time.Duration `toml:"drain"`    // longest wait for a member to hand off its peers; 2m
+	Drain    time.Duration `toml:"drain"`    // longest wait for a drain that makes no progress; 2m
 
 	MaxLostPeers float64 `toml:"max_lost_peers"` // acceptable loss of active peers, as a share; 0.05
 	MaxElections int     `toml:"max_elections"`  // acceptable elections while the leader is upgraded, one fewer for others; 1
