@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"reflect"
 	"slices"
 	"testing"
@@ -60,7 +61,7 @@ func TestMessageAfterASnapshot(t *testing.T) {
 }
 
 func TestPlanCompaction(t *testing.T) {
-	spans := []span{{10, 50}, {20, 50}, {30, 50}, {40, 50}, {50, 50}}
+	spans := []span{{10, 0, 50}, {20, 0, 50}, {30, 0, 50}, {40, 0, 50}, {50, 0, 50}}
 	for _, c := range []struct {
 		name     string
 		snapshot raft.SnapshotMeta
@@ -74,8 +75,19 @@ func TestPlanCompaction(t *testing.T) {
 		{"too much on both sides", raft.SnapshotMeta{Index: 30}, 50, compaction{snapshot: true, deleteUpTo: 10}},
 		{"a large state", raft.SnapshotMeta{Index: 30, Size: 150}, 50, compaction{}},
 	} {
-		if got := planCompaction(spans, c.snapshot, c.applied, 100); got != c.want {
+		if got := planCompaction(spans, c.snapshot, logPosition{applied: c.applied, needed: math.MaxUint64}, 100); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+	for name, c := range map[string]struct{ needed, limit, want uint64 }{
+		"a follower that keeps up":   {50, 100, 30},
+		"one that is catching up":    {15, 100, 10},
+		"Raft reads its last entry":  {20, 100, 10},
+		"one that will never finish": {0, 25, 30},
+	} {
+		got := planCompaction(spans, raft.SnapshotMeta{Index: 50}, logPosition{applied: 50, needed: c.needed}, c.limit)
+		if got.deleteUpTo != c.want {
+			t.Errorf("%s: entries are deleted up to %d, want %d", name, got.deleteUpTo, c.want)
 		}
 	}
 }

@@ -1,5 +1,7 @@
 package replica
 
+import "github.com/hashicorp/raft"
+
 // Store is store for tests.
 type Store = store
 
@@ -36,3 +38,9 @@ const MaxMessage = maxMessage
 
 // CommitIndexIn is commitIndexIn for tests.
 func (r *Replica) CommitIndexIn(term uint64) uint64 { return r.commitIndexIn(term) }
+
+// IsSnapshotDue decides, with the default limit, for some entries of one size after a snapshot.
+func IsSnapshotDue(state, entries, size uint64) bool {
+	spans, at := []span{{entries, entries, entries * size}}, logPosition{applied: entries, isEager: true}
+	return planCompaction(spans, raft.SnapshotMeta{Size: int64(state)}, at, Options{}.withDefaults().SnapshotBytes).snapshot
+}

@@ -1,11 +1,15 @@
 package replica_test
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/replica"
@@ -103,5 +107,92 @@ func TestNoSnapshotIsTriedDuringARestore(t *testing.T) {
 		if strings.Contains(n.log.String(), "take snapshot") {
 			t.Error("a snapshot was tried")
 		}
+	})
+}
+
+// Many small entries get a snapshot of a small state, but not one of a state that is larger than they are.
+func TestSnapshotsFollowBytes(t *testing.T) {
+	const kib, mib, gib = 1 << 10, 1 << 20, 1 << 30
+	for name, c := range map[string]struct {
+		state, entries, size uint64
+		want                 bool
+	}{
+		"few entries":                  {mib, 8000, 200, false},
+		"many entries":                 {mib, 9000, 200, true},
+		"large entries":                {mib, 600, 128 * kib, true},
+		"an hour beside a large state": {2 * gib, 130 * 3600, 200, false},
+		"four hours":                   {2 * gib, 4 * 130 * 3600, 200, true},
+		"large entries, a large state": {2 * gib, 9000, 128 * kib, false},
+	} {
+		if got := replica.IsSnapshotDue(c.state, c.entries, c.size); got != c.want {
+			t.Errorf("%s: a snapshot is due: %t", name, got)
+		}
+	}
+}
+
+// narrowLine passes so many bytes a second.
+type narrowLine struct {
+	*raft.InmemTransport
+	rate      int
+	snapshots atomic.Int32
+}
+
+func (l *narrowLine) carry(bytes int) {
+	time.Sleep(time.Duration(bytes) * time.Second / time.Duration(l.rate))
+}
+
+func (l *narrowLine) AppendEntries(
+	id raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	for _, entry := range args.Entries {
+		l.carry(len(entry.Data))
+	}
+	return l.InmemTransport.AppendEntries(id, to, args, resp)
+}
+
+func (*narrowLine) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+func (l *narrowLine) InstallSnapshot(
+	id raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	l.snapshots.Add(1)
+	l.carry(int(args.Size))
+	return l.InmemTransport.InstallSnapshot(id, to, args, resp, data)
+}
+
+// The snapshot takes as long as one of 2 GB over 100 Mbit/s. Writes fill a quarter of the line, and the leader takes more snapshots.
+func TestSlowMemberCatchesUpWithOneSnapshot(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		const transfer, pause = 150 * time.Second, 200 * time.Millisecond
+		first, second := connectedPair()
+		line := &narrowLine{InmemTransport: first, rate: 2000}
+		n := alone(t, t.TempDir(), func(o *replica.Options) { patient(o); o.Transport, o.SnapshotBytes = line, 1 })
+		for batch, first := 0, uint64(1); first == 1; batch++ { // the state has 300 kB
+			n.must(t, largeChange(batch%2))
+			time.Sleep(time.Second)
+			first, _ = n.Bounds()
+		}
+
+		late := open(t, t.TempDir(), "b", func(o *replica.Options) { patient(o); o.Transport = second }).run(t)
+		if err := n.AddNonvoter(t.Context(), "b", "b"); err != nil {
+			t.Fatal(err)
+		}
+		began, before := time.Now(), n.snapshotsTaken()
+		for late.fsm.View().State().Index+1 < n.fsm.View().State().Index {
+			if time.Since(began) > 4*transfer {
+				t.Fatalf("the member has not caught up after %d snapshots", line.snapshots.Load())
+			}
+			n.must(t, newPeer(0))
+			time.Sleep(pause)
+		}
+		if sent, taken := line.snapshots.Load(), n.snapshotsTaken()-before; sent != 1 || taken < 3 {
+			t.Errorf("%d snapshots were sent and %d taken, want 1 and at least 3", sent, taken)
+		}
+		testenv.Eventually(t, "a short log", func() bool {
+			first, last := n.Bounds()
+			return last-first < uint64(transfer/pause)
+		})
 	})
 }

@@ -32,6 +32,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -87,9 +88,11 @@ type Options struct {
 	// DiskLimit is how long a write to the log may take. After that, another member takes over. 0: 15 s.
 	DiskLimit time.Duration
 
-	SnapshotInterval  time.Duration // between checks whether to take a snapshot; 0: 2 minutes
-	SnapshotThreshold uint64        // entries since the last snapshot that make a new one due; 0: 8192
-	TrailingLogs      uint64        // entries kept before a snapshot, for members that lag; 0: 10240
+	SnapshotInterval time.Duration // between checks of the number of entries; 0: 2 minutes
+	// SnapshotThreshold is a number of entries that always makes a snapshot due. 0: 8192 do so once they are as large as the last snapshot.
+	SnapshotThreshold uint64
+	// TrailingLogs is the most entries that stay before a snapshot, also if a member needs more. 0: only bytes count.
+	TrailingLogs uint64
 	// SnapshotBytes is the size of the entries that make a snapshot due, and of those that are kept before it. If the last snapshot is
 	// larger, its size applies. 0: 64 MiB.
 	SnapshotBytes uint64
@@ -213,8 +216,8 @@ func (o Options) withDefaults() Options {
 	o.Logger = orDiscard(o.Logger)
 	setDefault(&o.DiskLimit, 15*time.Second)
 	setDefault(&o.SnapshotInterval, 2*time.Minute)
-	setDefault(&o.SnapshotThreshold, 8192)
-	setDefault(&o.TrailingLogs, 10240)
+	setDefault(&o.SnapshotThreshold, math.MaxUint64)
+	setDefault(&o.TrailingLogs, math.MaxUint64)
 	setDefault(&o.SnapshotBytes, 64<<20)
 	return o
 }

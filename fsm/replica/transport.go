@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,6 +58,9 @@ type followerContact struct {
 	failed   time.Time                 // the last message to it that failed
 	accepted raft.AppendEntriesRequest // where the next pipeline to it begins
 	matched  uint64                    // the last entry that it has confirmed
+
+	reached   uint64 // the last entry that it has confirmed, or gets with a snapshot; unlike matched, a refusal leaves it
+	receiving bool   // a snapshot is on its way to it
 
 	confirmed  time.Time     // its last answer in a datagram
 	roundTrip  time.Duration // of the last datagram that was not repeated
@@ -171,6 +175,7 @@ func (t *transport) noteAnswer(id raft.ServerID, args *raft.AppendEntriesRequest
 			f.matched = 0
 		case !isHeartbeat(args):
 			f.matched = afterMessage(args).PrevLogEntry
+			f.reached = f.matched
 		}
 	})
 }
@@ -182,6 +187,23 @@ func (t *transport) lastAnswer(id raft.ServerID) time.Time {
 		return contact.confirmed
 	}
 	return contact.answered
+}
+
+// firstNeeded returns the first entry that a follower needs of a log that begins with first, or [math.MaxUint64]. That is the last one
+// which the follower has, because Raft reads its term for the next message. A follower that is away does not count, and neither does one
+// that needs a snapshot anyway.
+func (t *transport) firstNeeded(first uint64) uint64 {
+	const awayAfter = time.Minute
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	needed := uint64(math.MaxUint64)
+	for _, f := range t.followers {
+		isThere := f.receiving || time.Since(f.answered) < awayAfter || time.Since(f.confirmed) < awayAfter
+		if isThere && f.reached+1 >= first {
+			needed = min(needed, f.reached)
+		}
+	}
+	return needed
 }
 
 // shorten removes entries from the end of a message that is too long.
@@ -199,7 +221,14 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, arg
 	if err := t.mayLead(); err != nil {
 		return err
 	}
+	t.withFollower(id, func(f *followerContact) { f.receiving, f.reached = true, args.LastLogIndex })
 	err := t.Transport.InstallSnapshot(id, to, args, resp, data)
+	t.withFollower(id, func(f *followerContact) {
+		f.receiving = false
+		if err == nil {
+			f.answered = time.Now()
+		}
+	})
 	if err != nil {
 		t.awaitContact(id, args.Term)
 	}
