@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -16,6 +17,9 @@ import (
 // Delta is what one log entry has changed in the parts of the state that cannot come back by themselves: networks, access, settings,
 // planet, records and the audit log. An archive and the deltas after it give the state of any later moment. Unlike a log entry, a delta
 // does not depend on the peers.
+//
+// From [guardedLevel] on, only archives say when devices were last seen. In a large cluster, those changes would fill the history within
+// hours.
 type Delta struct {
 	Index         uint64
 	Time          int64 // ms since 1970
@@ -57,7 +61,13 @@ func (s *State) decisions() []byte {
 	s.planet(w)
 	w.documents(&s.Documents, 0)
 	s.Offsets.wire(w)
-	return s.appendRecordsVersion(w.b)
+	if s.Feature() < guardedLevel {
+		return s.appendRecordsVersion(w.b)
+	}
+	for _, word := range s.Records.VersionWithoutPresence() {
+		w.b = binary.BigEndian.AppendUint64(w.b, word)
+	}
+	return w.b
 }
 
 // networkContents returns what identifies the networks, without the devices that wait.
@@ -103,6 +113,9 @@ func (row *Deltas) To(next *State) Delta {
 		c.documents = &next.Documents
 	}
 	c.records = s.storedRecords().ChangesTo(next.storedRecords())
+	if next.Feature() >= guardedLevel {
+		c.records = slices.DeleteFunc(c.records, func(r record.Record) bool { return r.IsPresence() })
+	}
 	c.auditFrom, c.auditTo = network.Overlap(s.Audit.Records, next.Audit.Records)
 	c.audit = next.Audit.Records[c.auditTo-c.auditFrom:]
 	for _, d := range networks.Devices {
@@ -131,10 +144,7 @@ func (row *Deltas) To(next *State) Delta {
 // withRoutineRecords returns the state with the records of the next one if their changes only say when devices were last seen. Otherwise it
 // returns the state as it is.
 func (s *State) withRoutineRecords(next *State, changes []record.Record) *State {
-	isDecision := func(r record.Record) bool {
-		return r.Collection != record.LastSeen && r.Collection != record.LastSeenLedger
-	}
-	if slices.ContainsFunc(changes, isDecision) {
+	if slices.ContainsFunc(changes, func(r record.Record) bool { return !r.IsPresence() }) {
 		return s
 	}
 	same := *s
@@ -303,6 +313,11 @@ func (c *deltaBody) applyTo(s *State) (err error) {
 	switch {
 	case s.Feature() >= RecordsLevel:
 		s.Records = before.storedRecords().With(c.records...)
+		for was, is := range s.Networks.ChangedNetworks(before.Networks) {
+			if is == nil { // the delta may leave out when its devices were last seen
+				s.Records = s.Records.WithoutNetwork(was.ID)
+			}
+		}
 	case c.documents != nil || len(s.Documents) > 0 && !sameNetworks(before.Networks, s.Networks):
 		s.splitDocuments(s.Networks)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/record"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -184,4 +185,41 @@ func FuzzDeltas(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestOnlyArchivesSayWhenDevicesWereLastSeen(t *testing.T) {
+	for level, wantsDelta := range map[string]bool{"6": true, "7": false} {
+		m := withRequests(t)
+		seen := func(at string) fsm.Command {
+			return changeOf(m,
+				record.Record{Collection: record.LastSeen, Key: "k", Network: lan, Value: at},
+				record.Record{Collection: record.LastSeenLedger, Value: at})
+		}
+		m.must(finalize)
+		m.must(seen("1"))
+		restored, feed, last := m.restarted(), m.Follow(), new(fsm.State)
+		m.must(&fsm.Set{Key: "feature_level", Value: level})
+		m.must(seen("2"))
+		m.must(changeOf(m, invitation))
+		m.must(deleteLAN)
+		deltas := deltasOf(t, feed, &last)
+		if d := deltas[1]; (d.Before != d.After) != wantsDelta {
+			t.Errorf("level %s: the mark goes from %x to %x", level, d.Before, d.After)
+		}
+		for i := range deltas {
+			if deltas[i].Before == deltas[i].After {
+				continue // backups leave it out
+			}
+			if err := restored.Advance(&deltas[i]); err != nil {
+				t.Fatalf("level %s, change %d: %v", level, i, err)
+			}
+		}
+		records := restored.View().State().Records
+		if left := records.Get(record.LastSeen, "k"); left != nil {
+			t.Errorf("level %s: %v outlives its network", level, left)
+		}
+		if isLatest := records.Get(record.LastSeenLedger, "").Value == "2"; isLatest != wantsDelta {
+			t.Errorf("level %s: the ledger is the latest: %t", level, isLatest)
+		}
+	}
 }

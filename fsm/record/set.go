@@ -41,6 +41,9 @@ type Record struct {
 	priority uint64
 }
 
+// IsPresence reports whether a record only says when devices were last seen.
+func (r *Record) IsPresence() bool { return r.Collection == LastSeen || r.Collection == LastSeenLedger }
+
 // Version identifies the contents of some records. It is the sum of their hashes, and zero for none.
 type Version [2]uint64
 
@@ -88,6 +91,7 @@ type Set struct {
 	byKey     *node
 	byNetwork *node // without the records of the cluster, of which each change adds some to the audit log
 	version   Version
+	presence  Version // of the records for which [Record.IsPresence] is true
 }
 
 func (s *Set) get() Set {
@@ -102,6 +106,9 @@ func (s *Set) Len() int { return s.get().byKey.len() }
 
 // Version identifies all records.
 func (s *Set) Version() Version { return s.get().version }
+
+// VersionWithoutPresence identifies the records for which [Record.IsPresence] is false.
+func (s *Set) VersionWithoutPresence() Version { return s.get().version.minus(s.get().presence) }
 
 // Get returns a record, or nil. It allocates nothing.
 func (s *Set) Get(collection, key string) *Record {
@@ -224,6 +231,9 @@ func (s *Set) With(changes ...Record) *Set {
 
 func (s *Set) put(r *Record) {
 	s.byKey, s.version = byKey.put(s.byKey, r), s.version.plus(r.version)
+	if r.IsPresence() {
+		s.presence = s.presence.plus(r.version)
+	}
 	if r.Network != 0 {
 		s.byNetwork = byNetwork.put(s.byNetwork, r)
 	}
@@ -231,6 +241,9 @@ func (s *Set) put(r *Record) {
 
 func (s *Set) remove(r *Record) {
 	s.byKey, s.version = byKey.remove(s.byKey, r), s.version.minus(r.version)
+	if r.IsPresence() {
+		s.presence = s.presence.minus(r.version)
+	}
 	if r.Network != 0 {
 		s.byNetwork = byNetwork.remove(s.byNetwork, r)
 	}
