@@ -58,8 +58,14 @@ func (f *findings) list(set func() *network.Set) (all []finding) {
 
 // advance marks the networks that have changed. The lock is held.
 func (f *findings) advance(set *network.Set) {
-	if f.stale == nil {
-		f.stale, f.byNetwork = map[vl2.NetworkID]bool{}, map[vl2.NetworkID]finding{}
+	if set == f.set && f.byNetwork != nil {
+		return
+	}
+	if f.byNetwork == nil {
+		f.byNetwork = map[vl2.NetworkID]finding{}
+	}
+	if len(f.stale) == 0 { // a map that once had all networks would stay large
+		f.stale = map[vl2.NetworkID]bool{}
 	}
 	for was, n := range set.ChangedNetworks(f.set) {
 		if n == nil {

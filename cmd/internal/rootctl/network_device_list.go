@@ -80,7 +80,11 @@ func (e *env) selectDevices(ctx context.Context, n *admin.Network, o *deviceFilt
 // apply removes the devices that the filter does not select, and sorts the rest if it has an order.
 func (o *deviceFilter) apply(n *admin.Network, devices []admin.Device) []admin.Device {
 	selects := o.Filter(n)
-	devices = slices.DeleteFunc(devices, func(d admin.Device) bool { return !selects(&d) })
+	var looked admin.Device // a pointer to the argument would allocate each device again
+	devices = slices.DeleteFunc(devices, func(d admin.Device) bool {
+		looked = d
+		return !selects(&looked)
+	})
 	if o.Sort != "" {
 		keys := make(map[vl1.Address][]byte, len(devices))
 		for i := range devices {
@@ -171,8 +175,11 @@ func (e *env) deviceColumns(n *admin.Network, devices []admin.Device) []deviceCo
 		{"WATCH", watchText},
 		{"NOTE", func(d *admin.Device) string { return d.Note }},
 	} {
-		if slices.ContainsFunc(devices, func(d admin.Device) bool { return optional.cell(&d) != "" }) {
-			columns = append(columns, optional)
+		for i := range devices {
+			if optional.cell(&devices[i]) != "" {
+				columns = append(columns, optional)
+				break
+			}
 		}
 	}
 	return columns

@@ -1,6 +1,7 @@
 package rootctl
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -43,15 +44,18 @@ func (e *env) note(format string, a ...any) { fmt.Fprintf(e.stderr, format+"\n",
 // table writes aligned columns. The first row is the header. Rows are aligned in blocks, so that long lists are printed as they
 // arrive.
 type table struct {
-	w    *tabwriter.Writer
-	rows int
+	w     *tabwriter.Writer
+	block bytes.Buffer // w writes each cell and each gap singly, which would be a system call
+	out   io.Writer
+	rows  int
 }
 
 // blockRows is the number of rows in a block.
 const blockRows = 2000
 
 func newTable(w io.Writer, header ...string) *table {
-	t := &table{w: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
+	t := &table{out: w}
+	t.w = tabwriter.NewWriter(&t.block, 0, 0, 2, ' ', 0)
 	t.row(header...)
 	return t
 }
@@ -63,11 +67,15 @@ func (t *table) row(cells ...string) {
 	}
 	fmt.Fprintln(t.w, strings.Join(escaped, "\t"))
 	if t.rows++; t.rows%blockRows == 0 {
-		_ = t.w.Flush() // see printf
+		t.flush()
 	}
 }
 
-func (t *table) flush() { _ = t.w.Flush() }
+func (t *table) flush() {
+	_ = t.w.Flush()               // a buffer does not fail
+	_, _ = t.block.WriteTo(t.out) // see printf
+	t.block.Reset()
+}
 
 // rows prints a table of a list. The loop gets each element, and the function that prints its row.
 func rows[T any](e *env, list []T, header ...string) iter.Seq2[*T, func(cells ...string)] {
