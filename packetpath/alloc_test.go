@@ -307,7 +307,7 @@ func (b *bench) join(tb testing.TB, peers fsm.Changes, more ...fsm.Command) {
 	tb.Helper()
 	r := b.w.root
 	r.link, r.member, r.hints = func() LinkSender { return noLink{} }, 1, make(chan *session, 1<<16)
-	b.w.link = r.link()
+	b.w.link = &bundlingSender{LinkSender: r.link(), view: r.view}
 	ip4 := func(n byte) netip.AddrPort { return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 9993) }
 	w := &vl1.World{Type: vl1.WorldPlanet, ID: 1, Timestamp: 5, Roots: []vl1.Root{{Identity: r.self.Identity, Endpoints: []netip.AddrPort{ip4(1), ip4(2)}}}}
 	commands := []fsm.Command{
@@ -339,5 +339,32 @@ func TestConsideringDoesNotAllocate(t *testing.T) {
 	}
 	if hints < 1000 {
 		t.Errorf("%d of 1000 peers of a member that drains should go", hints)
+	}
+}
+
+func TestAParkedStandbyDoesNotAllocate(t *testing.T) {
+	b := newBench(t)
+	w, r := b.w, b.w.root
+	s := r.sessionsForTest()[0]
+	b.join(t, fsm.Changes{{Address: s.id.Address, Key: s.id.Key, HasKey: true, Member: 2, Epoch: 1, V4: b.froms[0].addr, Planet: 5}},
+		&fsm.Set{Key: "feature_level", Value: "7"})
+	r.keepWarm = 25 * time.Second
+	at := s.best.Load()
+	at.echoed.Store(w.now)
+	at.heard.Store(w.now)
+	w.park(s, at)
+	parked, space := r.parked.get(s.id.Address), make([]byte, 0, 128)
+	if n := testing.AllocsPerRun(100, func() {
+		w.now += r.keepWarm.Milliseconds()
+		w.keepParkedOpen(parked)
+		w.flush()
+		answer := vl1.AppendOKEcho(vl1.NewPacket(space, 7, r.self.Address, s.id.Address, vl1.VerbOK), parked.echoID.Load(), nil)
+		vl1.Armor(answer, &s.key, vl1.SuiteSalsa)
+		w.datagram(answer, at.origin)
+	}); n != 0 {
+		t.Errorf("%v allocations", n)
+	}
+	if r.parked.get(s.id.Address) != parked || msSince(&parked.heard, w.now) != 0 {
+		t.Error("the answers have not counted")
 	}
 }

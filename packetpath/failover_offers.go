@@ -39,6 +39,11 @@ func (c *Failover) offerToLost() {
 	for member, o := range c.offers {
 		for o.shardsLeft > 0 && w.root.resets.Len() < offersAhead {
 			o.shardsLeft--
+			w.root.parked.each(o.shardsLeft, func(p *parkedStandby) {
+				if w.memberOfParked(p) == member {
+					w.root.unpark(p)
+				}
+			})
 			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
 		}
 		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && w.root.resets.Len() < offersAhead {

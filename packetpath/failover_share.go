@@ -9,7 +9,6 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/geo/steer"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -187,39 +186,4 @@ func attachedAnywhere(state *fsm.State, r *table.Record) (table.MemberID, bool) 
 		}
 	}
 	return 0, false
-}
-
-// successorFor returns the member that takes a stranded peer. All members compute the same result: the best member by the steering rules,
-// or by a hash if the position of the peer is unknown. It returns 0 if the planet of the peer lists none of the members that are up. It
-// never returns the member without.
-func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) (best table.MemberID) {
-	var p steer.Peer
-	steerRecord(&p, state, rec, !v4)
-	e := r.rulesOf(state).table.Explain(&p)
-	least, most := int64(-1), uint64(0)
-	for i := range e.Members {
-		t := &e.Members[i]
-		m, ok := state.Member(table.MemberID(t.Member))
-		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() {
-			continue
-		}
-		if !(v4 && takes(state, m, rec, false) || v6 && takes(state, m, rec, true)) {
-			continue
-		}
-		h := mix(uint64(rec.Address) ^ uint64(m.ID)<<48)
-		known := t.Out == steer.OutNot && (t.Measured >= 0 || t.Distance >= 0)
-		switch {
-		case known && (least < 0 || t.Cost < least):
-			best, least = m.ID, t.Cost
-		case least < 0 && !known && (best == 0 || h > most):
-			best, most = m.ID, h
-		}
-	}
-	return best
-}
-
-// takes reports whether the planet of the peer has an endpoint of the member in a family, and clients reach the member there.
-func takes(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
-	_, ok := state.PublishedEndpoint(m, v6)
-	return ok && (rec.Planet == 0 || rec.Planet >= m.PlanetOf(v6)) && !state.ClosedIn(m, v6)
 }

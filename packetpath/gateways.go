@@ -44,10 +44,11 @@ func (w *worker) noteAddresses(device vl1.Address, p vl1.Packet) {
 func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	w := m.w
 	w.begin()
-	s := w.root.sessions.get(device)
+	s := w.root.sessionOrParked(device)
 	if s == nil || w.root.fenced.Load() {
 		return false
 	}
+	s.marks.set(markKeepsStandby, true)
 	if sb := s.standby.Load(); sb != nil && !sb.reachesPeer() && w.now-sb.asked.Load() >= proveEvery {
 		w.askToOpen(s, sb) // keepStandbyOpen would not, because probes keep the path from getting cold
 	}
@@ -80,11 +81,13 @@ func (m *Messenger) RenewStandby(device vl1.Address) {
 
 // Silence returns the time since the last authentic packet of a device at this member. It returns false if there was none.
 func (r *Root) Silence(device vl1.Address) (time.Duration, bool) {
-	s := r.sessions.get(device)
-	if s == nil {
-		return 0, false
+	if s := r.sessions.get(device); s != nil {
+		return time.Duration(r.clock()-s.heard.Load()) * time.Millisecond, true
 	}
-	return time.Duration(r.clock()-s.heard.Load()) * time.Millisecond, true
+	if p := r.parked.get(device); p != nil {
+		return time.Duration(msSince(&p.heard, r.clock())) * time.Millisecond, true
+	}
+	return 0, false
 }
 
 // HeardLately returns up to n devices that were not silent for longer than a keep-alive takes.

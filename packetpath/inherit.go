@@ -72,6 +72,11 @@ func (r *Root) Export(w io.Writer) error {
 	out := r.newExporter(w)
 	for shard := range sessionShards {
 		r.sessions.each(shard, out.session)
+		r.parked.each(shard, func(p *parkedStandby) {
+			if s := r.restoreSession(p); s != nil {
+				out.session(s)
+			}
+		})
 	}
 	for i := range r.groups.shards {
 		for _, l := range r.groups.shards[i].likes() {
@@ -104,7 +109,7 @@ type datedLike struct {
 func (s *groupShard) likes() []datedLike {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]datedLike, 0, len(s.at))
+	var all []datedLike
 	for g, gr := range s.groups {
 		for i := gr.head; i != noIndex; i = gr.members[i].next {
 			all = append(all, datedLike{subscription{g, gr.members[i].peer}, gr.members[i].seen})
@@ -259,15 +264,7 @@ func (r *Root) inheritStandby(s *session) {
 	s.paths = nil
 	s.choose()
 	s.standby.Store(sb)
-	r.sessions.insertForOther(s)
-}
-
-// replace inserts s in place of the present session of its address. It returns false if the table is full.
-func (t *sessionTable) replace(s *session) bool {
-	if old := t.get(s.id.Address); old != nil {
-		t.remove(old)
-	}
-	return t.insert(s) == s
+	r.sessions.insertForOther(s, r.sessions.max+r.parked.max)
 }
 
 // importer decodes records. After the first error its methods return zeros.

@@ -28,7 +28,7 @@ type loadMeter struct {
 // adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
 func (w *worker) adjustPace(m *loadMeter) {
 	r := w.root
-	if r.sessions.len() <= restingSessions {
+	if r.peersHere() <= restingSessions {
 		m.lookedMs = 0
 		r.pacer.Adjust(pace.Load{}, w.now)
 		return

@@ -36,7 +36,7 @@ type maintenance struct {
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
 	cleanedMs, announcedMs int64
-	groupsSecond           int64 // in which multicast groups were last expired
+	groupsSecond           int64 // in which subscriptions were last expired and sent
 	offeredMs              int64 // of the last round trips for the log
 	overdueMs              int64 // when a member was last overdue
 
@@ -139,6 +139,7 @@ func (m *maintenance) runTick() {
 	if second := m.now / 1000; second != m.groupsSecond { // one shard a second, so that no tick is late
 		m.groupsSecond = second
 		m.root.groups.expireShard(int(second%groupShards), m.now)
+		m.sendLikes()
 	}
 	if m.now-m.cleanedMs > contactCleaning {
 		m.cleanedMs = m.now
@@ -166,6 +167,7 @@ func (m *maintenance) rest(seen *fsm.State) {
 
 func (m *maintenance) visitShards(n int) {
 	for range n {
+		m.root.parked.each(m.shard, m.keepParkedOpen) // first, because it may make sessions
 		m.root.sessions.each(m.shard, func(s *session) {
 			m.resets.visit(s)
 			m.visit(s, m.book)
@@ -185,7 +187,7 @@ func (m *maintenance) visitShards(n int) {
 func (m *maintenance) mayRest() bool {
 	isResetting := len(m.roams.roams) > 0 || !m.resets.isIdle() || !m.root.hubs.isIdle()
 	missesMember := len(m.around.silent) > 0 || m.now-m.overdueMs < wait.Rest.Milliseconds()
-	return m.root.sessions.len() <= restingSessions && !isResetting && !missesMember && m.root.lane == nil
+	return m.root.peersHere() <= restingSessions && !isResetting && !missesMember && m.root.lane == nil
 }
 
 // visit does what is due for one session.
@@ -284,14 +286,19 @@ func (w *worker) lostToOtherMember(s *session, at *path) bool {
 	return member != 0 && member != w.root.member && w.around.hears(member)
 }
 
+// warmPause returns the silence, in ms, from which the next visit sends an ECHO.
+func (r *Root) warmPause() int64 {
+	every := r.keepWarm.Milliseconds()
+	return max(every-visitEvery, every/2)
+}
+
 // cold reports whether a path needs an ECHO.
 func (w *worker) cold(s *session, at *path) bool {
-	every, missed := w.root.keepWarm.Milliseconds(), at.missed.Load()
-	pause := max(every-visitEvery, every/2)
+	pause, missed := w.root.warmPause(), at.missed.Load()
 	switch {
 	case missed == 1:
 		pause = 0
-	case missed == 0 && s.marks.has(markHurried) && s.invited.since(w.now) < hurryFor:
+	case missed == 0 && s.isHurried(w.now):
 		pause = min(pause, hurriedPause)
 	}
 	return missed < maxMissed && w.now-max(at.heard.Load(), at.echoed.Load()) >= pause

@@ -70,7 +70,7 @@ func (p *probedPeer) request(asker table.MemberID, v6 bool, now int64) {
 // nil if not, or if the peer is unknown. The other member asks again.
 func (w *worker) sessionForMember(peer vl1.Address) (s *session, isNew bool) {
 	r := w.root
-	if s = r.sessions.get(peer); s != nil {
+	if s = r.sessionOrParked(peer); s != nil {
 		return s, false
 	}
 	id, ok := w.identity(peer)
@@ -83,7 +83,7 @@ func (w *worker) sessionForMember(peer vl1.Address) (s *session, isNew bool) {
 	}
 	created := w.newSession(id, key)
 	created.heard.Store(w.now)
-	s = r.sessions.insertForOther(created)
+	s = r.sessions.insertForOther(created, 2*r.sessions.max)
 	return s, s == created
 }
 

@@ -356,3 +356,25 @@ func filled(peers int) *packetpath.GroupTable {
 	}
 	return tab
 }
+
+// A large group finds its members in another way than a small one, also after others have taken their places.
+func TestALargeGroupShrinks(t *testing.T) {
+	const peers = 100
+	tab, g := packetpath.NewGroupTable(packetpath.GroupLimits{}), bcast(1, 0)
+	for p := range vl1.Address(peers) {
+		tab.Like(p+1, g, int64(p))
+	}
+	for gone := 1; gone < peers; gone++ {
+		now := int64(packetpath.LikeLifetime + gone - 1)
+		for asker := vl1.Address(1); asker <= peers; asker++ {
+			total, members := tab.Gather(g, asker, peers, now, 1, nil)
+			want := peers - gone
+			if int(asker) > gone {
+				want--
+			}
+			if total != peers-gone || len(members) != want || slices.Contains(members, asker) {
+				t.Fatalf("%d have expired, and %v asks: %d of %d, want %d of %d", gone, asker, len(members), total, want, peers-gone)
+			}
+		}
+	}
+}

@@ -167,7 +167,7 @@ func (w *worker) newPeer(p vl1.Packet, from origin) {
 		return
 	}
 
-	s := r.sessions.get(id.Address)
+	s := r.sessionOrParked(id.Address)
 	if s == nil || s.id != id {
 		s = w.admit(id, p, from)
 	} else if vl1.Dearmor(p, &s.key) != nil {

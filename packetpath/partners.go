@@ -258,7 +258,7 @@ func (w *worker) partnersFromMember(b []byte) {
 	if len(b) < 2*vl1.AddressLen || len(b)%vl1.AddressLen != 0 {
 		return
 	}
-	s := w.root.sessions.get(vl1.AddressFrom(b))
+	s := w.root.sessionOrParked(vl1.AddressFrom(b))
 	if s == nil {
 		return
 	}

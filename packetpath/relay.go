@@ -277,6 +277,8 @@ type LinkSender interface {
 //	main       peer 5 | endpoint where the member that sent the peer used to reach it | ms since its regular HELLO 4, from feature level 6 on
 //	standby ready, standby ended
 //	           peer 5 | family: this member reaches your peer as its standby, or no longer does; from feature level 7 on
+//	standby dismissed
+//	           peer 5 | family: my peer needs no standby; from feature level 7 on
 //	bundle     several of these messages, see package bundle; from feature level 7 on
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
@@ -324,6 +326,8 @@ const (
 	kindPartnersWanted byte = 28
 	kindDirectPaths    byte = 29
 	kindSample         byte = 30
+
+	kindStandbyDismissed byte = 31
 )
 
 // Flags of kindIntroduce.
@@ -491,6 +495,8 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f peerFamily) {
 		w.becomeStandby(from, f, kind == kindStandbyAgain)
 	case kindStandbyReady, kindStandbyEnded:
 		w.noteStandby(from, f.peer, kind == kindStandbyReady)
+	case kindStandbyDismissed:
+		w.standbyDismissed(f.peer)
 	case kindPartnersWanted:
 		if s := w.root.sessions.get(f.peer); s != nil {
 			w.sendPartners(from, s)

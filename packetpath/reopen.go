@@ -61,6 +61,11 @@ func (s *session) noteInvited(now int64) {
 	s.marks.set(markHurried, false)
 }
 
+// isHurried reports whether the NAT of a client needs more frequent keep-alives.
+func (s *session) isHurried(now int64) bool {
+	return s.marks.has(markHurried) && s.invited.since(now) < hurryFor
+}
+
 // noteReopened handles an ECHO of a client.
 func (w *worker) noteReopened(s *session) {
 	if s.invited.since(w.now) <= reopenedIn {

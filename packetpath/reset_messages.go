@@ -55,7 +55,7 @@ func (w *worker) signsFromMember(from table.MemberID, body []byte) {
 // takeSign reports the sign of another member. If that one has lost the client, this one reaches it in a family that it serves, or as
 // its standby.
 func (w *worker) takeSign(sign reset.Sign) {
-	s := w.root.sessions.get(sign.Device)
+	s := w.root.sessionOrParked(sign.Device)
 	if s == nil {
 		return
 	}

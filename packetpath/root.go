@@ -81,6 +81,7 @@ type Root struct {
 	view     *fsm.View
 	sink     Sink
 	groups   *GroupTable
+	likes    likeOutbox
 	limits   Limits
 	version  Version
 	keepWarm time.Duration
@@ -129,6 +130,7 @@ type Root struct {
 
 	rules     atomic.Pointer[rules] // see rulesOf
 	sessions  *sessionTable
+	parked    *parkedTable
 	prepared  atomic.Pointer[sessionTable] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
 	queues    queues
 	access    access
@@ -160,6 +162,7 @@ func New(o Options) *Root {
 		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start, silence: o.Silence, hearing: o.Hearing,
 		started: now, startedMS: now.UnixMilli(),
 		sessions:  newSessionTable(o.Limits.MaxSessions),
+		parked:    newParkedTable(o.Limits.MaxSessions),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
 		samples:   make(chan rttSample, sampleQueue),
 		rows:      make(chan measuredRow, rowQueue),

@@ -1,13 +1,11 @@
 package packetpath
 
 import (
-	"iter"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -138,6 +136,7 @@ const (
 	markWaits                         // the handoff manager polls it
 	markIsProbe                       // it is not a client: see probeProtocol
 	markLostPartners                  // it may have partners that were known only to a process that has ended
+	markKeepsStandby                  // the controller probes it, as it does a gateway, and needs its standby for that
 )
 
 func (m *marks) has(which mark) bool { return m.bits.Load()&uint32(which) != 0 }
@@ -449,204 +448,3 @@ func better(a, b *path) *path {
 	}
 	return a
 }
-
-const (
-	sessionShards   = 256 // a power of two; an insertion rebuilds one shard at most
-	sessionMinSlots = 16
-)
-
-// sessionTable finds the session of a peer by its address.
-//
-// Readers take no lock and write nothing: they load the slot array of a shard, and two words of each slot. Writers hold the mutex of the
-// shard. A slot keeps its address as long as the array exists. So a concurrent reader finds every session that was there when it started,
-// and reads no other sessions. A full array is replaced as a whole; readers of the old array see an earlier state.
-type sessionTable struct {
-	shards [sessionShards]sessionShard
-	count  atomic.Int64
-	max    int64
-
-	// forOthers is about how many sessions exist only because of other members. They have a limit of their own, of the same size. So
-	// neither do they keep a device out, nor do the devices of a member that is nearly full keep it from being a standby.
-	forOthers atomic.Int64
-}
-
-type sessionShard struct {
-	slots atomic.Pointer[[]sessionSlot]
-	mu    sync.Mutex // guards used and all stores to slots
-	used  int        // slots with an address
-	_     [40]byte
-}
-
-// A sessionSlot keeps its address after its session was removed; session is nil then.
-type sessionSlot struct {
-	address atomic.Uint64 // 0: free; a probe ends here
-	session atomic.Pointer[session]
-}
-
-// fill stores the session first, because readers find it by the address.
-func (sl *sessionSlot) fill(s *session) {
-	sl.session.Store(s)
-	sl.address.Store(uint64(s.id.Address))
-}
-
-func newSessionTable(maxSessions int) *sessionTable {
-	t := &sessionTable{max: int64(maxSessions)}
-	for i := range t.shards {
-		s := make([]sessionSlot, sessionMinSlots)
-		t.shards[i].slots.Store(&s)
-	}
-	return t
-}
-
-// hashAddress spreads addresses. They are digests already, but an attacker can choose among many.
-func hashAddress(a vl1.Address) uint64 {
-	x := uint64(a) * 0x9e3779b97f4a7c15
-	return x ^ x>>29
-}
-
-// home returns the first slot of a probe for a.
-func (t *sessionTable) home(a vl1.Address) *sessionSlot {
-	h := hashAddress(a)
-	slots := *t.shards[h%sessionShards].slots.Load()
-	return &slots[h/sessionShards&uint64(len(slots)-1)]
-}
-
-// get returns the session of a, or nil.
-func (t *sessionTable) get(a vl1.Address) *session {
-	h := hashAddress(a)
-	slots := *t.shards[h%sessionShards].slots.Load()
-	if sl, found := probe(slots, h, a); found {
-		return sl.session.Load()
-	}
-	return nil
-}
-
-// probe returns the slot of a, whose hash is h, or else the free slot where it belongs.
-func probe(slots []sessionSlot, h uint64, a vl1.Address) (sl *sessionSlot, found bool) {
-	mask := uint64(len(slots) - 1)
-	for i := h / sessionShards & mask; ; i = (i + 1) & mask {
-		sl = &slots[i]
-		switch sl.address.Load() {
-		case 0:
-			return sl, false
-		case uint64(a):
-			return sl, true
-		}
-	}
-}
-
-// insert adds s, or returns the present session of the address. It returns nil if the table is full.
-func (t *sessionTable) insert(s *session) *session { return t.insertUpTo(s, t.limit()) }
-
-func (t *sessionTable) limit() int64 { return t.max + min(t.max, t.forOthers.Load()) }
-
-func (t *sessionTable) hasRoomForOthers() bool { return t.forOthers.Load() < t.max }
-
-// insertForOther adds the session of a peer of another member, or returns the present session of the address. It returns nil if the
-// table is full.
-func (t *sessionTable) insertForOther(s *session) *session {
-	present := t.insertUpTo(s, 2*t.max)
-	if present == s {
-		t.forOthers.Add(1)
-	}
-	return present
-}
-
-// insertUpTo is insert with another limit.
-func (t *sessionTable) insertUpTo(s *session, limit int64) *session {
-	h := hashAddress(s.id.Address)
-	sh := &t.shards[h%sessionShards]
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	if old := t.get(s.id.Address); old != nil {
-		return old
-	}
-	if t.count.Load() >= limit {
-		return nil
-	}
-	slots := *sh.slots.Load()
-	sl, found := probe(slots, h, s.id.Address)
-	if !found {
-		if 4*(sh.used+1) > 3*len(slots) {
-			sl, _ = probe(sh.rebuild(slots), h, s.id.Address)
-		}
-		sh.used++
-	}
-	sl.fill(s)
-	t.count.Add(1)
-	return s
-}
-
-// rebuild replaces the array by one without removed sessions. The new array is at most three eighths full.
-func (sh *sessionShard) rebuild(old []sessionSlot) []sessionSlot {
-	live := 0
-	for i := range old {
-		if old[i].session.Load() != nil {
-			live++
-		}
-	}
-	size := len(old)
-	if 8*(live+1) > 3*size {
-		size *= 2
-	}
-	slots := make([]sessionSlot, size)
-	for i := range old {
-		if s := old[i].session.Load(); s != nil {
-			sl, _ := probe(slots, hashAddress(s.id.Address), s.id.Address)
-			sl.fill(s)
-		}
-	}
-	sh.used = live
-	sh.slots.Store(&slots)
-	return slots
-}
-
-// remove removes s if it is still the session of its address, and reports whether it was.
-func (t *sessionTable) remove(s *session) bool {
-	h := hashAddress(s.id.Address)
-	sh := &t.shards[h%sessionShards]
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	sl, _ := probe(*sh.slots.Load(), h, s.id.Address)
-	if !sl.session.CompareAndSwap(s, nil) {
-		return false
-	}
-	t.count.Add(-1)
-	return true
-}
-
-// each calls f for the sessions of one shard. It may miss sessions that are inserted at the same time.
-func (t *sessionTable) each(shard int, f func(*session)) {
-	slots := *t.shards[shard].slots.Load()
-	var lines prefetch.Lines
-	var space [batchSize]*session
-	for len(slots) > 0 {
-		batch := space[:0]
-		for ; len(slots) > 0 && len(batch) < batchSize; slots = slots[1:] {
-			if s := slots[0].session.Load(); s != nil {
-				batch = append(batch, s)
-			}
-		}
-		prefetchVisits(batch, &lines)
-		for _, s := range batch {
-			f(s)
-		}
-	}
-}
-
-// from yields all sessions, beginning at a place that a random number selects.
-func (t *sessionTable) from(random uint64) iter.Seq[*session] {
-	return func(yield func(*session) bool) {
-		for i := range uint64(sessionShards) {
-			slots := *t.shards[(random+i)%sessionShards].slots.Load()
-			for j := range uint64(len(slots)) {
-				s := slots[(random/sessionShards+j)%uint64(len(slots))].session.Load()
-				if s != nil && !yield(s) {
-					return
-				}
-			}
-		}
-	}
-}
-
-func (t *sessionTable) len() int { return int(t.count.Load()) }

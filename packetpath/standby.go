@@ -24,6 +24,10 @@ import (
 //
 // A standby goes on by itself for as long as the log makes it the successor of the client, and says when it ends. In case that message
 // is lost, the member asks again whenever it reports the client to the log, which it does about every ten minutes.
+// While nothing else happens, a standby needs no session (standby_parked.go).
+//
+// A client that relays through the root of a second cluster has a standby there, and that root can carry a redirect. So a large member
+// keeps no standby for it, while that root works.
 //
 // As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
 // all the time.
@@ -31,6 +35,11 @@ const (
 	standbyEvery     = 30_000  // ms between two choices of the standby of a peer
 	standbyFor       = 100_000 // ms for which a standby lasts after a message, or after it has last been the successor in the log
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
+
+	// smallMember is the number of sessions up to which a member keeps all standbys. They also help if both clusters fail at once.
+	smallMember = 10_000
+	// relaysElsewhereAfter is the time, in ms, without a keepalive after which a client counts as relaying through another root.
+	relaysElsewhereAfter = 60_000
 
 	// readyStandbyLevel is the first feature level whose standbys go on by themselves, and outlast an upgrade.
 	readyStandbyLevel = 7
@@ -41,6 +50,7 @@ const (
 type standby struct {
 	until      atomic.Int64         // ms
 	asked      atomic.Int64         // ms, when this member last asked to have the peer sent here
+	used       atomic.Int64         // ms, when something other than the keep-alives last needed the session
 	at         atomic.Pointer[path] // where the peer answers, so it is confirmed; nil: nowhere
 	challenged atomic.Pointer[path] // the source of its last ECHO, until that has answered; may be nil
 }
@@ -73,6 +83,8 @@ func incarnationID(state *fsm.State, id table.MemberID) uint32 {
 	return 0
 }
 
+func memberOfIncarnation(id uint32) table.MemberID { return table.MemberID(id >> 16) }
+
 // askStandby chooses the standby of a peer now and then, and after a change of the members. It notifies one that is not ready.
 func (w *worker) askStandby(s *session, b *rttBook) {
 	at := s.route(w.now)
@@ -80,6 +92,10 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 		return
 	}
 	state, hasNews := w.root.view.State(), s.stood.ms() == 0
+	if w.otherRootReplacesStandby(s) {
+		w.dismissStandby(s, at)
+		return
+	}
 	to := w.chooseStandby(s, at)
 	if to != 0 && !hasNews && s.readyStandby.Load() == incarnationID(state, to) {
 		return
@@ -91,6 +107,32 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 		w.sendToStandby(to, s, at, kindStandby)
 	default:
 		s.stood.set(0)
+	}
+}
+
+// otherRootReplacesStandby reports whether a peer needs no standby in this cluster. A growing member gives up its standbys gradually.
+func (w *worker) otherRootReplacesStandby(s *session) bool {
+	if !w.around.viaKeepsOpen || s.reach.SinceKeepalive(w.now) < relaysElsewhereAfter || s.marks.has(markKeepsStandby) {
+		return false
+	}
+	return lotOf(s.id.Address, 0)*float64(w.root.sessions.len()) >= smallMember && w.root.view.State().Feature() >= readyStandbyLevel
+}
+
+// dismissStandby ends the standby of a peer, if one is ready.
+func (w *worker) dismissStandby(s *session, at *path) {
+	s.stood.set(w.now)
+	if ready := s.readyStandby.Swap(0); ready != 0 {
+		w.notifyAbout(memberOfIncarnation(ready), kindStandbyDismissed, s.familyOf(at))
+	}
+}
+
+// standbyDismissed handles that message.
+func (w *worker) standbyDismissed(peer vl1.Address) {
+	if p := w.root.parked.get(peer); p != nil {
+		w.root.parked.drop(peer, p)
+	}
+	if s := w.root.sessions.get(peer); s != nil && s.standby.Load() != nil {
+		w.endStandbyAndSession(s)
 	}
 }
 
@@ -135,7 +177,7 @@ func (w *worker) sendToStandby(to table.MemberID, s *session, at *path, kind byt
 // chooseStandby returns the standby of a peer, or 0, and notes the time of this choice. at may be nil.
 func (w *worker) chooseStandby(s *session, at *path) table.MemberID {
 	r := w.root
-	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp {
+	if r.link == nil || r.keepWarm == 0 || !s.settled() || !s.answersEcho() || at == nil || at.tcp || w.otherRootReplacesStandby(s) {
 		return 0
 	}
 	state := r.view.State()
@@ -172,6 +214,7 @@ func (w *worker) becomeStandby(from table.MemberID, f peerFamily, roamed bool) {
 		sb = &standby{}
 	}
 	sb.until.Store(w.now + standbyFor) // first, or the maintenance loop could find it expired
+	sb.used.Store(w.now)
 	s.standby.Store(sb)
 	isSilentHere := !s.relaysHere(w.now) && s.heardSince(f.v6, w.now-proveFor) == nil
 	left := roamed || isSilentHere
@@ -206,17 +249,28 @@ func (w *worker) endStandby(s *session) {
 	}
 }
 
-// isSuccessor reports whether this member would take a peer of another one that it reaches as a standby. That includes a peer whose
-// member has failed: its turn in the failover may be minutes away. at may be nil.
-func (w *worker) isSuccessor(s *session, at *path) bool {
+// endStandbyAndSession also ends a session that has no other purpose. It would count as one of a device of this member.
+func (w *worker) endStandbyAndSession(s *session) {
+	w.endStandby(s)
+	if !s.hasPaths() && !s.marks.has(markProbed) {
+		w.endSession(s)
+	}
+}
+
+// successorRole returns the member of a peer that this one reaches as a standby, and whether this one would take it. That includes a peer
+// whose member has failed, which is returned as 0: its turn in the failover may be minutes away.
+func (w *worker) successorRole(peer vl1.Address, at origin) (member table.MemberID, isSuccessor bool) {
 	var rec table.Record
 	r, state := w.root, w.root.view.State()
-	if at == nil || state.Feature() < readyStandbyLevel || state.Settings.RescueRate == 0 || !state.PeerKeyless(s.id.Address, &rec) {
-		return false
+	if state.Feature() < readyStandbyLevel || state.Settings.RescueRate == 0 || !state.PeerKeyless(peer, &rec) {
+		return 0, false
 	}
 	v6 := !at.addr.Addr().Is4()
 	member, isServed := state.Attached(&rec, v6)
-	return !isServed || r.successorFor(state, &rec, !v6, v6, member) == r.member
+	if !isServed {
+		return 0, true
+	}
+	return member, r.successorFor(state, &rec, !v6, v6, member) == r.member
 }
 
 // uses reports whether a peer has sent something on a path of this family recently.
@@ -305,14 +359,13 @@ func (w *worker) keepStandbyOpen(s *session) {
 		return
 	}
 	at := sb.at.Load()
-	if sb.until.Load()-w.now < standbyFor-standbyEvery && w.isSuccessor(s, at) {
-		sb.until.Store(w.now + standbyFor)
+	if at != nil && sb.until.Load()-w.now < standbyFor-standbyEvery {
+		if _, isSuccessor := w.successorRole(s.id.Address, at.origin); isSuccessor {
+			sb.until.Store(w.now + standbyFor)
+		}
 	}
 	if w.now > sb.until.Load() {
-		w.endStandby(s)
-		if !s.hasPaths() && !s.marks.has(markProbed) {
-			w.endSession(s) // it would count as one of a device of this member
-		}
+		w.endStandbyAndSession(s)
 		return
 	}
 	if at != nil {
@@ -336,6 +389,8 @@ func (w *worker) keepStandbyOpen(s *session) {
 		at.missed.Add(1)
 		w.inc(KeepWarmSent)
 		w.echoAsRelayed(s, at)
+	case w.mayPark(s, sb, at):
+		w.park(s, at)
 	}
 }
 
@@ -351,10 +406,12 @@ func (w *worker) askToOpen(s *session, sb *standby) {
 	}
 }
 
-// standbyPath returns the path to a peer if this member is its standby and the peer has answered there, or else nil.
+// standbyPath returns the path to a peer if this member is its standby and the peer has answered there, or else nil. If it
+// returns one, the peer has a session.
 func (r *Root) standbyPath(a vl1.Address) *path {
-	if s := r.sessions.get(a); s != nil {
+	if s := r.sessionOrParked(a); s != nil {
 		if sb := s.standby.Load(); sb != nil {
+			sb.used.Store(r.clock())
 			return sb.at.Load()
 		}
 	}

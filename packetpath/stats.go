@@ -15,7 +15,7 @@ import (
 // Stats is the state of the packet path at one moment.
 type Stats struct {
 	Counters       [numCounters]uint64 // indexed by Counter, described by CounterDefs
-	Sessions       int                 // peers with a session here
+	Sessions       int                 // peers with a session here, also those of which this member is the standby
 	KnownWaiting   int                 // packets of known peers that wait for a key agreement
 	UnknownWaiting int                 // HELLOs of unknown identities that wait for validation
 	Sockets        []SocketStats
@@ -32,7 +32,7 @@ type SocketStats struct {
 // Stats adds up the counters of all workers. Any goroutine may call it.
 func (r *Root) Stats() Stats {
 	s := Stats{
-		Sessions:     r.sessions.len(),
+		Sessions:     r.peersHere(),
 		KnownWaiting: len(r.queues.known), UnknownWaiting: len(r.queues.unknown),
 		Groups: r.groups.Stats(), Refused: int(r.access.count.Load()),
 	}
@@ -112,8 +112,7 @@ func (r *Root) Peer(a vl1.Address) (PeerInfo, bool) {
 
 // Traffic returns the number of sessions, and of packets received so far.
 func (r *Root) Traffic() (sessions int, received uint64) {
-	s := r.Stats()
-	return s.Sessions, s.Counters[Received]
+	return r.sessions.len(), r.total(Received)
 }
 
 // Heard returns the timestamp of the planet that a peer has, 0 if unknown, and the endpoints that it sends from.

@@ -51,14 +51,15 @@ func (s silence) isLost() bool {
 // surroundings is what this member hears of other members and other roots. It is newer than the log, and needs no quorum. The maintenance
 // loop publishes it, and it never changes afterwards.
 type surroundings struct {
-	roots       []OtherRoot
-	via         origin           // where another root relays; invalid: nowhere
-	viaRoot     vl1.Address      // that root
-	silent      []table.MemberID // up in the log, but not heard or not reached
-	lost        []table.MemberID // those that have been silent for long
-	isWithdrawn bool             // clients should prefer any other way, see takeover.go
-	withdrawnMs int64            // when that last began
-	rescues     bool             // this cluster can move the clients of a dead member, so other roots need not
+	roots        []OtherRoot
+	via          origin           // where another root relays; invalid: nowhere
+	viaRoot      vl1.Address      // that root
+	viaKeepsOpen bool             // that root is a rootd, which keeps the NATs of its clients open
+	silent       []table.MemberID // up in the log, but not heard or not reached
+	lost         []table.MemberID // those that have been silent for long
+	isWithdrawn  bool             // clients should prefer any other way, see takeover.go
+	withdrawnMs  int64            // when that last began
+	rescues      bool             // this cluster can move the clients of a dead member, so other roots need not
 }
 
 func (a *surroundings) hears(m table.MemberID) bool { return !slices.Contains(a.silent, m) }
@@ -79,7 +80,8 @@ func (a *surroundings) hasFailedMember(state *fsm.State, self table.MemberID, v6
 
 func (a *surroundings) equal(b *surroundings) bool {
 	sameMembers := slices.Equal(a.silent, b.silent) && slices.Equal(a.lost, b.lost)
-	return sameMembers && a.via == b.via && a.isWithdrawn == b.isWithdrawn && a.rescues == b.rescues && slices.Equal(a.roots, b.roots)
+	sameRoots := a.via == b.via && a.viaKeepsOpen == b.viaKeepsOpen && slices.Equal(a.roots, b.roots)
+	return sameMembers && sameRoots && a.isWithdrawn == b.isWithdrawn && a.rescues == b.rescues
 }
 
 // lookout finds out the surroundings. The maintenance loop owns it.
@@ -101,7 +103,7 @@ func (w *worker) lookAround(l *lookout, hasClients bool) {
 		next.roots = append(next.roots, o.OtherRoot)
 	}
 	if o := l.roots.nearest(w.around.via); o != nil {
-		next.via, next.viaRoot = o.to, o.Root
+		next.via, next.viaRoot, next.viaKeepsOpen = o.to, o.Root, o.loops
 	}
 	inMinority := w.listenToMembers(l)
 	next.isWithdrawn = (inMinority && !next.hasOtherRoot()) || w.now < l.roots.accusedUntil

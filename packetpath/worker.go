@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/nat"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -40,8 +41,9 @@ type worker struct {
 	plain        []byte                                   // a decompressed payload
 	message      [nat.MessageLen]byte                     // about a peer, to another member
 	longMessage  [(2 + maxPartners) * vl1.AddressLen]byte // the same, up to a list of partners
+	likeMessage  [bundle.MaxBody]byte                     // subscriptions, to another member
 	random       *mathrand.ChaCha8
-	link         LinkSender // nil: the root has no other members
+	link         *bundlingSender // nil: the root has no other members
 	observations []fsm.Observation
 	ahead        ahead
 	steering     []toSteer
@@ -405,6 +407,10 @@ func (w *worker) toRoot(p vl1.Packet, from origin) {
 	s := w.root.sessions.get(p.Source())
 	prepared := s == nil
 	if prepared {
+		if parked := w.root.parked.get(p.Source()); parked != nil {
+			w.parkedPacket(parked, p, from)
+			return
+		}
 		if s = w.root.preparedFor(p.Source()); s == nil {
 			w.offload(p, from)
 			return

@@ -17,66 +17,76 @@ import (
 
 const (
 	callMemory Call[None, uint64] = "memory/1" // [Platform.Memory]
+	callCores  Call[None, int]    = "cores/1"  // [Platform.Cores]; since feature level 7
 
 	memoryCheckEvery = 10 * time.Second
 )
 
-// Capacity has the limits that follow the memory of the smallest member, because every member holds all devices. Any goroutine may use it.
+// Capacity has the limits that follow the memory of the smallest member, because every member holds all devices. It also finds out
+// whether the members could carry the load of one that fails. Any goroutine may use it.
 type Capacity struct {
 	self
 	own      uint64 // bytes of memory; 0: unknown
+	cores    int
 	proposer *replica.Proposer
-	smallest atomic.Pointer[memberMemory]
+	smallest atomic.Pointer[memberSize]
+	lacking  atomic.Pointer[headroom] // nil: there is enough
 }
 
-// memberMemory is the memory of a member in one of its incarnations.
-type memberMemory struct {
+// memberSize is the size of a member in one of its incarnations.
+type memberSize struct {
 	id    table.MemberID
 	epoch uint16
-	bytes uint64 // 0: unknown
+	bytes uint64 // of memory; 0: unknown
+	cores int    // 0: unknown
 }
 
-func newCapacity(s self, memory uint64, proposer *replica.Proposer) *Capacity {
-	c := &Capacity{self: s, own: memory, proposer: proposer}
+func newCapacity(s self, p *Platform, proposer *replica.Proposer) *Capacity {
+	c := &Capacity{self: s, own: p.Memory, cores: p.cores(), proposer: proposer}
 	c.setSmallest(nil)
 	return c
 }
 
 func (c *Capacity) handleCalls() {
 	callMemory.Handle(c.calls, func(context.Context, pki.Peer, None) (uint64, error) { return c.own, nil })
+	callCores.Handle(c.calls, func(context.Context, pki.Peer, None) (int, error) { return c.cores, nil })
 }
 
-// run asks each member for its memory, once for each of its starts.
+// run asks each member for its size, once for each of its starts.
 func (c *Capacity) run(ctx context.Context) error {
-	known := map[table.MemberID]memberMemory{}
+	known := map[table.MemberID]memberSize{}
 	for wait.Tick(ctx, memoryCheckEvery) {
 		state := c.view.State()
 		if state.Feature() < fsm.CapacityLevel {
 			continue
 		}
-		var others []memberMemory
+		var others []memberSize
 		for i := range state.Members {
 			m := &state.Members[i]
 			if m.ID != c.id && m.Status == fsm.StatusUp && known[m.ID].epoch != m.Epoch {
-				if bytes, err := c.ask(ctx, m.ID); err == nil { // otherwise the next round asks again
-					known[m.ID] = memberMemory{m.ID, m.Epoch, bytes}
+				if size, err := c.ask(ctx, m); err == nil { // otherwise the next round asks again
+					known[m.ID] = size
 				}
 			}
 			others = append(others, known[m.ID])
 		}
 		c.setSmallest(others)
+		c.checkHeadroom(state, known)
 	}
 	return nil
 }
 
-func (c *Capacity) ask(ctx context.Context, id table.MemberID) (uint64, error) {
+func (c *Capacity) ask(ctx context.Context, m *fsm.Member) (size memberSize, err error) {
 	ctx, cancel := context.WithTimeout(ctx, memoryCheckEvery)
 	defer cancel()
-	return callMemory.Ask(ctx, c.calls, id, None{})
+	size.id, size.epoch = m.ID, m.Epoch
+	size.cores, _ = callCores.Ask(ctx, c.calls, m.ID, None{}) // an older member does not know the call
+	size.bytes, err = callMemory.Ask(ctx, c.calls, m.ID, None{})
+	return size, err
 }
 
-func (c *Capacity) setSmallest(others []memberMemory) {
-	smallest := memberMemory{id: c.id, bytes: c.own}
+func (c *Capacity) setSmallest(others []memberSize) {
+	smallest := memberSize{id: c.id, bytes: c.own}
 	for _, m := range others {
 		// The lower ID wins a tie, so that all members name the same one.
 		isSmaller := cmp.Or(cmp.Compare(m.bytes, smallest.bytes), cmp.Compare(m.id, smallest.id)) < 0
@@ -140,5 +150,5 @@ func (c *Capacity) listProblems(s *fsm.State) (all []problem.Problem) {
 				cmp.Or(n.Name, n.ID.String()), limit, c.origin(s, "max_public_devices")))
 		}
 	}
-	return all
+	return append(all, c.listHeadroomProblems(s)...)
 }

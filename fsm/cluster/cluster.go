@@ -331,7 +331,7 @@ func (c *Cluster) makeParts() {
 	c.Locator = &Locator{self: s, o: o.Places, members: c.Membership, reload: o.Platform.Reload, changed: func() { c.Proposer.Relocate() }}
 	c.Locator.open()
 	c.Proposer = replica.NewProposer(replica.ProposerOptions{View: s.view, Log: c.Replica, Logger: s.logger, Locator: c.Locator, Member: s.id})
-	c.Capacity = newCapacity(s, o.Platform.Memory, c.Proposer)
+	c.Capacity = newCapacity(s, o.Platform, c.Proposer)
 	c.Incarnation.locator, c.Incarnation.next = c.Locator, c.Proposer
 	c.Readmission = &Readmission{self: s, members: c.Membership, lost: lost, repair: &c.repair}
 	c.Votes = &Votes{self: s, members: c.Membership, readmit: c.takeVote}
@@ -356,7 +356,7 @@ func (c *Cluster) makeParts() {
 	c.Readmission.servers, c.Membership.servers = c.servers, c.servers
 	c.health = &health{
 		self: s, root: o.Dir.Identity.Identity, incarnation: c.Incarnation, locator: c.Locator, link: c.Network.Link, prober: p,
-		usage: o.Platform.Usage, diskFree: o.Platform.DiskFree, probes: map[table.MemberID]fsm.Probe{},
+		usage: o.Platform.Usage, cores: o.Platform.cores(), diskFree: o.Platform.DiskFree, probes: map[table.MemberID]fsm.Probe{},
 		reachability: &reachability{self: s, reported: map[table.MemberID]time.Time{}},
 	}
 	c.detector = &detector{self: s, link: c.Network.Link, began: map[table.MemberID]seen{}}

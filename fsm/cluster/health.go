@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -46,6 +45,7 @@ type health struct {
 	supervisor   *replica.Supervisor // takes the reports while this member leads
 	reachability *reachability
 	usage        func() Usage
+	cores        int
 	diskFree     func() uint64 // nil: that of the log
 	traffic      func() (sessions int, received uint64)
 
@@ -141,7 +141,7 @@ func (h *health) observe() {
 		r.DiskFree = h.diskFree()
 	}
 	if d := now.Sub(h.at); !h.at.IsZero() && d > 0 {
-		r.CPU = uint16(min(1000, float64(used.CPU-h.cpu)/float64(d)/float64(runtime.NumCPU())*1000))
+		r.CPU = uint16(min(1000, float64(used.CPU-h.cpu)/float64(d)/float64(h.cores)*1000))
 		r.PPS = uint32(float64(received-h.received) / d.Seconds())
 	}
 	r.Load = r.CPU // the CPU is the first limit that a member reaches

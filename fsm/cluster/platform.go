@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -29,7 +31,10 @@ type Platform struct {
 	DiskFree    func() uint64    // bytes; nil: those of the disk that has the log
 	// Reload returns a channel of reload requests (SIGHUP), and a function that stops them. May be nil.
 	Reload func() (<-chan os.Signal, func())
+	Cores  int // processors that the process may use; 0: all of the machine
 }
+
+func (p *Platform) cores() int { return cmp.Or(p.Cores, runtime.NumCPU()) }
 
 // Usage is what the process has used so far.
 type Usage struct {
@@ -41,6 +46,7 @@ type Usage struct {
 func ThisMachine() *Platform {
 	return &Platform{
 		Memory: availableMemory(),
+		Cores:  runtime.GOMAXPROCS(0), // it follows the limit of a container
 		ListenUDP: func(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 			o.FreeBind = true // at boot, some addresses come later than rootd
 			return udp.Listen(addr, o)

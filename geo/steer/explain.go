@@ -93,21 +93,34 @@ func (t *Table) Explain(p *Peer) Explanation {
 	if x.Barred = t.barredFor(p); x.Barred != 0 {
 		x.BarredFor = time.Duration(t.holdDown(p)-p.since()) * time.Second
 	}
+	x.Members = t.appendTerms(nil, p, &s)
+	for i, terms := range x.Members {
+		if s.incomplete && terms.Out == OutUnmeasured && (!s.known || t.mightBeat(&t.all[i].candidate, s.current)) {
+			x.Awaited = append(x.Awaited, terms.Member)
+		}
+	}
+	return x
+}
+
+// AppendTerms appends the Members of [Table.Explain]. It allocates nothing if they fit.
+func (t *Table) AppendTerms(all []Terms, p *Peer) []Terms {
+	var s survey
+	t.survey(p, &s)
+	return t.appendTerms(all, p, &s)
+}
+
+func (t *Table) appendTerms(all []Terms, p *Peer, s *survey) []Terms {
 	at := vector(&p.Unit)
 	access := t.access(p, &at, p.Unit != geo.Unit{})
 	m := t.measurements(p)
 	if s.scattered {
 		m = measurements{}
 	}
+	barred := t.barredFor(p)
 	for i := range t.all {
-		member := &t.all[i]
-		terms := t.terms(member, p, &at, access, &m, x.Barred, &s)
-		x.Members = append(x.Members, terms)
-		if s.incomplete && terms.Out == OutUnmeasured && (!s.known || t.mightBeat(&member.candidate, s.current)) {
-			x.Awaited = append(x.Awaited, member.ID)
-		}
+		all = append(all, t.terms(&t.all[i], p, &at, access, &m, barred, s))
 	}
-	return x
+	return all
 }
 
 func (t *Table) terms(m *member, p *Peer, at *[3]int32, access int64, walk *measurements, barred uint16, s *survey) Terms {

@@ -53,6 +53,11 @@ var (
 		Fix:  "Raise peers.max_sessions at the other members, check that devices reach them, or add a second cluster.",
 		Page: "scaling.md#several-servers", Local: true,
 	})
+	NoHeadroom = declare(Kind{
+		Code: "no-headroom", Severity: Warning, Title: "The other members could not carry the busiest one",
+		Fix:  "Add a member, or give the members more cores.",
+		Page: "scaling.md#several-servers",
+	})
 	DeviceTableFull = declare(Kind{
 		Code: "device-table-full", Severity: Warning, Title: "The table of devices is nearly full",
 		Fix:  "Close the root to strangers with rootctl access set networks, add memory, or raise max_peers.",

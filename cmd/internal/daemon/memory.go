@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"math"
-	"runtime/debug"
 
 	"github.com/rootd/rootd/packetpath"
 )
@@ -18,13 +17,14 @@ func (c *Config) MaxSessions(memory uint64) int {
 	return cmp.Or(c.Peers.MaxSessions, shareOf(memory, 8<<10, math.MaxInt32))
 }
 
-// maxSubscriptions returns how many multicast subscriptions strangers can make a member keep. A device has five, so on a large
-// machine the limit must not end at a million.
+// maxSubscriptions returns how many multicast subscriptions strangers can make a member keep. The first GiB has little room for them.
+// Beyond it, there is room for the ten that each session causes at a second cluster, to which all devices are strangers.
 func maxSubscriptions(memory uint64) int {
 	if memory == 0 {
 		return 0 // the default of the table
 	}
-	return shareOf(memory, 8<<10, math.MaxInt32)
+	first := min(memory, 1<<30)
+	return int(min(first/(8<<10)+(memory-first)/800, math.MaxInt32/2))
 }
 
 // shareOf returns how many things fit into the memory if each reserves some bytes, but not more than most.
@@ -33,13 +33,4 @@ func shareOf(memory, each uint64, most int) int {
 		return most
 	}
 	return int(min(memory/each, uint64(most)))
-}
-
-// limitHeap makes the garbage collector work harder before the heap outgrows the machine, unless GOMEMLIMIT is set. The other half of the
-// memory is for the table of peers, which is outside the heap, and for the kernel's buffers.
-func limitHeap(memory uint64) {
-	isUnset := debug.SetMemoryLimit(-1) == math.MaxInt64
-	if isUnset && memory != 0 {
-		debug.SetMemoryLimit(int64(memory / 2))
-	}
 }

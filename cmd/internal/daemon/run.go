@@ -24,6 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/geodb"
 	"github.com/rootd/rootd/cmd/internal/host/config"
+	"github.com/rootd/rootd/cmd/internal/host/heap"
 	"github.com/rootd/rootd/cmd/internal/host/webport"
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/portal"
@@ -131,7 +132,7 @@ func run(ctx context.Context, process *handover.Process, cfg *Config, stderr io.
 	log, processors := newLogger(cfg.Log, stderr), runtime.GOMAXPROCS(0)
 	for {
 		m := newMember(cfg, cluster.ThisMachine(), log)
-		limitHeap(m.platform.Memory)
+		heap.Limit(m.platform.Memory)
 		m.process, m.succession, m.predecessor = process, thisProcess{process}, process.Predecessor
 		shareSockets(m.platform, &process.Sockets)
 		m.spare = newSpare(cfg.ValidationWorkers())

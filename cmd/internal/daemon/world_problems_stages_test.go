@@ -24,6 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/record"
@@ -211,6 +212,17 @@ func endpointStages() map[*problem.Kind]stage {
 		problem.CannotRelay:          withoutRelays(func(f *twoRoots) *world { return f.world }, problem.CannotRelay),
 		problem.MemberOverloaded:     injected("it needs a crowd, as in TestOverloadEnds"),
 		problem.StandbysMissing:      injected("it needs a crowd, as in TestLackOfStandbysIsReported"),
+		problem.NoHeadroom: caused(2, func(l *lan) *host {
+			began := time.Now()
+			for _, h := range l.hosts {
+				h.restartWith(func(m *member) {
+					m.platform.Cores = 1
+					m.platform.Usage = func() cluster.Usage { return cluster.Usage{CPU: time.Since(began) * 6 / 10} }
+				})
+			}
+			time.Sleep(5 * time.Minute)
+			return l.hosts[0]
+		}),
 		problem.DeviceTableFull: causedAlone(func(l *lan) {
 			l.join(l.hosts[0])
 			l.change(&fsm.Set{Key: "max_peers", Value: "1"})

@@ -1,0 +1,103 @@
+package packetpath
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/geo/steer"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// The peers of a small member all go to their best other member. Those of a large one would keep that member busy for minutes, or
+// overload it. So each member takes only a share of them, and the rest go to the next best.
+//
+// All members must compute the same result, and it must still hold after the failure, because the successor is also the standby. So the
+// shares follow the weights of the members, and the last report of the one that fails. A failover changes neither.
+
+// successorTakes is the number of peers of a failed member that a member of the usual weight takes in any case. That is about ten seconds
+// of work for two cores.
+const successorTakes = 50_000
+
+// usualMembers is the number of members up to which the choice of a successor allocates nothing.
+const usualMembers = 16
+
+// candidate is a member that could take a stranded peer.
+type candidate struct {
+	id     table.MemberID
+	weight float64 // 1: usual
+	// isMeasured means that the steering rules would send the peer there at a known cost. Otherwise cost is random.
+	isMeasured bool
+	isExcluded bool // by the steering rules, for example because it is full
+	cost       int64
+}
+
+// successorFor returns the member that takes a stranded peer. It returns 0 if the planet of the peer lists none of the members that are up.
+// It never returns the member without.
+func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) table.MemberID {
+	var p steer.Peer
+	steerRecord(&p, state, rec, !v4)
+	var terms [usualMembers]steer.Terms
+	var space [usualMembers]candidate
+	candidates := space[:0]
+	for _, t := range r.rulesOf(state).table.AppendTerms(terms[:0], &p) {
+		m, ok := state.Member(table.MemberID(t.Member))
+		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() {
+			continue
+		}
+		if (v4 && takes(state, m, rec, false)) || (v6 && takes(state, m, rec, true)) {
+			candidates = append(candidates, newCandidate(m, &t, rec.Address))
+		}
+	}
+	stranded := 0
+	if m, ok := state.Member(without); ok && m.Health != nil {
+		stranded = int(m.Health.Sessions)
+	}
+	return chooseSuccessor(candidates, stranded, lotOf(rec.Address, without))
+}
+
+func newCandidate(m *fsm.Member, t *steer.Terms, peer vl1.Address) candidate {
+	c := candidate{
+		id: m.ID, weight: float64(cmp.Or(m.Weight, fsm.UsualWeight)) / fsm.UsualWeight, cost: t.Cost,
+		isMeasured: t.Out == steer.OutNot && (t.Measured >= 0 || t.Distance >= 0),
+		isExcluded: t.Out != steer.OutNot && t.Out != steer.OutUnknown && t.Out != steer.OutUnmeasured,
+	}
+	if !c.isMeasured {
+		c.cost = -int64(mix(uint64(peer)^uint64(m.ID)<<48) >> 1)
+	}
+	return c
+}
+
+// chooseSuccessor returns the successor of one of some stranded peers, or 0 if there is no candidate. lot, from 0 to 1, is the place of
+// the peer among them.
+func chooseSuccessor(candidates []candidate, stranded int, lot float64) table.MemberID {
+	if slices.ContainsFunc(candidates, func(c candidate) bool { return c.isMeasured }) {
+		candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return c.isExcluded })
+	}
+	slices.SortFunc(candidates, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(index(b.isMeasured), index(a.isMeasured)), cmp.Compare(a.cost, b.cost), cmp.Compare(a.id, b.id))
+	})
+	weights := 0.0
+	for _, c := range candidates {
+		weights += c.weight
+	}
+	shareOfUsual := max(1/weights, successorTakes/float64(max(1, stranded)))
+	for i, c := range candidates {
+		if lot -= c.weight * shareOfUsual; lot < 0 || i == len(candidates)-1 {
+			return c.id
+		}
+	}
+	return 0
+}
+
+// lotOf returns a number from 0 to below 1 that all members compute alike. Each member gives the peer an independent one.
+func lotOf(peer vl1.Address, member table.MemberID) float64 {
+	return float64(mix(mix(uint64(peer))+uint64(member))>>11) / (1 << 53)
+}
+
+// takes reports whether the planet of the peer has an endpoint of the member in a family, and clients reach the member there.
+func takes(state *fsm.State, m *fsm.Member, rec *table.Record, v6 bool) bool {
+	_, ok := state.PublishedEndpoint(m, v6)
+	return ok && (rec.Planet == 0 || rec.Planet >= m.PlanetOf(v6)) && !state.ClosedIn(m, v6)
+}
