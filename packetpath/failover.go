@@ -3,6 +3,7 @@ package packetpath
 import (
 	"context"
 	"iter"
+	"math"
 	"net/netip"
 	"slices"
 	"sync/atomic"
@@ -70,6 +71,8 @@ type Failover struct {
 	settling     fifo
 	ended        []ended                   // epochs whose peers are not collected yet
 	offers       map[table.MemberID]*offer // see failover_offers.go
+	crowd        []vl1.Address             // those of waiting that get a knock first, the same
+	knockedMs    int64                     // when crowd was last not empty
 	steps        []fsm.Handoff
 	sweptMs      int64 // when a closed endpoint last caused a sweep
 	shown        atomic.Pointer[[]FailoverReport]
@@ -112,10 +115,13 @@ type ended struct {
 type lost struct {
 	peer   vl1.Address
 	of     *FailoverReport
-	seen   uint32 // as in [table.Record]; the highest value if it answers its standby here
+	seen   uint32 // as in [table.Record]; or answersStandby
 	v4, v6 bool   // families that it had at that member
 	late   bool   // another member should take it, but this one was its standby, too
 }
+
+// answersStandby puts a lost peer that answers its standby here before all others.
+const answersStandby = math.MaxUint32
 
 // strandedPeer is a lost peer that got a push, or is about to.
 type strandedPeer struct {
@@ -202,7 +208,7 @@ func (c *Failover) idle() bool {
 // abandon drops all stranded peers. The cluster declared this member down, so others take them.
 func (c *Failover) abandon() {
 	c.waiting, c.pinning, c.blocked, c.late, c.settling, c.pushing = nil, fifo{}, fifo{}, fifo{}, fifo{}, [len(pushTimes)]fifo{}
-	c.failures, c.successors, c.ended = nil, nil, nil
+	c.failures, c.successors, c.ended, c.crowd = nil, nil, nil, nil
 	clear(c.offers)
 }
 
@@ -241,6 +247,13 @@ func (c *Failover) work() {
 			c.again(o, try, via)
 		}
 	}
+	if !c.knockAtCrowd() {
+		c.beginWaiting(via)
+	}
+}
+
+// beginWaiting takes the first step for as many peers as the budget allows.
+func (c *Failover) beginWaiting(via []netip.AddrPort) {
 	for len(c.waiting) > 0 && c.hasBudget() {
 		o := strandedPeer{lost: c.waiting[len(c.waiting)-1], since: c.w.now}
 		if c.waiting = c.waiting[:len(c.waiting)-1]; len(c.waiting) == 0 {
@@ -249,7 +262,7 @@ func (c *Failover) work() {
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
 			if at == c.w.root.member {
-				c.pinOtherFamily(o)
+				c.pinSettled(o)
 			}
 			continue
 		}
@@ -325,15 +338,17 @@ func (o *strandedPeer) tries() *[len(pushTimes)]int64 {
 	return &pushTimes
 }
 
-// wait queues a stranded peer by its number of pushes. It checks less often after several pushes.
+// wait queues a stranded peer by its number of pushes. It checks less often after several pushes, and in a long queue.
 func (c *Failover) wait(o strandedPeer, try int) {
-	o.due = c.w.now + failoverTick.Milliseconds()
+	const checksPerTick = 5_000 // of one queue
+	ticks := 1 + len(c.pushing[try].all)/checksPerTick
 	switch since := c.w.now - o.since; {
 	case since > 2*pushTimes[3]:
-		o.due = c.w.now + 100*failoverTick.Milliseconds()
+		ticks = max(ticks, 100)
 	case since > 2*pushTimes[2]:
-		o.due = c.w.now + 20*failoverTick.Milliseconds()
+		ticks = max(ticks, 20)
 	}
+	o.due = c.w.now + int64(ticks)*failoverTick.Milliseconds()
 	c.pushing[try].push(o)
 }
 

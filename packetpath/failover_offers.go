@@ -10,6 +10,12 @@ import (
 // seconds offers itself, by a knock. That takes no peer from a member that lives: the peer keeps the path there if it answers, and a standby
 // that is cut off claims a long round trip (takeover.go). The redirects that make the move last follow when the log has declared the member
 // down.
+//
+// A knock costs a third of the packets of a whole failover. So the standbys of a crowd go on knocking after that, and all other steps wait
+// until they have finished.
+
+// knockFirstFrom is the number of peers that is a crowd. Fewer get their redirects within half a second.
+const knockFirstFrom = 1_000
 
 // offer holds the peers of a silent member for which this member is the standby.
 type offer struct {
@@ -35,9 +41,8 @@ func (c *Failover) offerToLost() {
 			c.offers[member] = &offer{sinceMs: w.now, shardsLeft: sessionShards}
 		}
 	}
-	offersAhead := w.root.pacer.Rate(pace.Resets) / 4 // in the queue of resets. The member may be back before later ones are due
 	for member, o := range c.offers {
-		for o.shardsLeft > 0 && w.root.resets.Len() < offersAhead {
+		for o.shardsLeft > 0 && c.mayKnock() {
 			o.shardsLeft--
 			w.root.parked.each(o.shardsLeft, func(p *parkedStandby) {
 				if w.memberOfParked(p) == member {
@@ -46,7 +51,7 @@ func (c *Failover) offerToLost() {
 			})
 			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
 		}
-		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && w.root.resets.Len() < offersAhead {
+		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && c.mayKnock() {
 			peer := o.late[len(o.late)-1]
 			o.late = o.late[:len(o.late)-1]
 			if w.memberOf(peer.peer, !peer.v4) == member {
@@ -54,6 +59,28 @@ func (c *Failover) offerToLost() {
 			}
 		}
 	}
+}
+
+// mayKnock reports whether the queue of resets is short. A peer may be served in another way before a long one gets to it.
+func (c *Failover) mayKnock() bool { return c.w.root.resets.Len() < c.w.root.pacer.Rate(pace.Resets)/4 }
+
+// knockAtCrowd knocks at the next peers of a crowd, and reports whether the other steps of the failover must wait.
+func (c *Failover) knockAtCrowd() (isKnocking bool) {
+	w := c.w
+	if len(c.crowd) > 0 {
+		c.knockedMs = w.now
+	}
+	for len(c.crowd) > 0 && c.mayKnock() {
+		peer := c.crowd[len(c.crowd)-1]
+		if c.crowd = c.crowd[:len(c.crowd)-1]; len(c.crowd) == 0 {
+			c.crowd = nil // free the memory
+		}
+		at, s := w.root.standbyPath(peer), w.root.sessions.get(peer)
+		if at != nil && s != nil && s.reach.SinceCalled(w.now) >= failureInLog { // or it has had the offer
+			w.root.reportSign(reset.MemberLost, s, at)
+		}
+	}
+	return w.now-c.knockedMs < pushTimes[1] // then the log has those that have answered
 }
 
 // offerTo knocks at a peer of the silent member, now or later. A former standby stays one for a while. If two knocked at once, both would
@@ -97,21 +124,20 @@ func (c *Failover) reportFailure(s *session, failed table.MemberID) {
 	}
 }
 
-// pinOffered completes the failover of the peers that have taken the offer. The log may have them here already, so no scan finds them.
-func (c *Failover) pinOffered(failure *FailoverReport) {
+// collectOffered adds the peers that have taken the offer, because they still need their pins. The log may have them here already, so
+// no scan finds them.
+func (c *Failover) collectOffered(failure *FailoverReport) {
 	o := c.offers[failure.Dead]
 	delete(c.offers, failure.Dead)
 	if o == nil {
 		return
 	}
 	for _, peer := range o.peers {
-		peer.of = failure
-		stranded := strandedPeer{lost: peer, since: o.sinceMs, due: c.w.now}
-		if at, _ := c.settledAt(&stranded); at == c.w.root.member {
+		peer.of, peer.seen = failure, answersStandby
+		if at, _ := c.settledAt(&strandedPeer{lost: peer}); at == c.w.root.member {
 			failure.Peers++
 			c.w.inc(RescuesBegun)
-			c.found(&stranded, at)
-			c.pinning.push(stranded)
+			c.waiting = append(c.waiting, peer)
 		}
 	}
 }

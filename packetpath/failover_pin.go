@@ -74,6 +74,19 @@ func (c *Failover) pin(o strandedPeer) {
 	}
 }
 
+// pinSettled handles a peer that the log has here before its first push.
+func (c *Failover) pinSettled(o strandedPeer) {
+	w := c.w
+	hasCome := (o.v4 && w.memberOf(o.peer, false) == w.root.member) || (o.v6 && w.memberOf(o.peer, true) == w.root.member)
+	if !hasCome || o.seen != answersStandby {
+		c.pinOtherFamily(o)
+		return
+	}
+	c.spend()
+	o.since = w.now - heardHere // it has followed a knock
+	c.pin(o)
+}
+
 // pinOtherFamily handles a peer whose other address family is attached here: it makes the client drop its path to the failed member.
 // Otherwise the client prefers that path until it has been silent for 19 s.
 func (c *Failover) pinOtherFamily(o strandedPeer) {

@@ -3,7 +3,6 @@ package packetpath
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -50,7 +49,7 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 		return
 	}
 	for _, failure := range c.failures[known:] {
-		c.pinOffered(failure)
+		c.collectOffered(failure)
 		for shard := range sessionShards {
 			c.w.root.sessions.each(shard, func(s *session) { c.reportFailure(s, failure.Dead) })
 		}
@@ -98,6 +97,7 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
 	root, awaited, arrived := c.w.root, c.awaited(), c.arrivedAfter()
 	found := 0
+	var crowd []vl1.Address
 	scanPeers(ctx, state, func(r *table.Record) {
 		o := c.lostPeer(r)
 		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || o.of.sameFailure(arrived[r.Address]) {
@@ -110,7 +110,10 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 				o.of = &FailoverReport{Dead: o.of.Dead, Epoch: o.of.Epoch, At: o.of.At}
 			}
 			if root.standbyPath(r.Address) != nil {
-				o.seen = math.MaxUint32
+				o.seen = answersStandby
+			}
+			if o.seen == answersStandby && at == 0 && !o.late {
+				crowd = append(crowd, o.peer)
 			}
 			o.of.Peers++
 			c.waiting = append(c.waiting, o)
@@ -118,6 +121,9 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 		}
 	})
 	c.w.begin() // the scan took some time
+	if len(crowd) >= knockFirstFrom && failoverLimit(state) == 0 {
+		c.crowd = append(c.crowd, crowd...)
+	}
 	c.sortWaiting()
 	c.w.add(RescuesBegun, found)
 }

@@ -20,17 +20,20 @@ import (
 // of work for two cores.
 const successorTakes = 50_000
 
+// sameCost is the step, in µs, in which costs count. So members in one place share the peers, and noise rarely changes a standby.
+const sameCost = 10_000
+
 // usualMembers is the number of members up to which the choice of a successor allocates nothing.
 const usualMembers = 16
 
 // candidate is a member that could take a stranded peer.
 type candidate struct {
-	id     table.MemberID
-	weight float64 // 1: usual
-	// isMeasured means that the steering rules would send the peer there at a known cost. Otherwise cost is random.
-	isMeasured bool
-	isExcluded bool // by the steering rules, for example because it is full
-	cost       int64
+	id         table.MemberID
+	weight     float64 // 1: usual
+	isMeasured bool    // the steering rules would send the peer there at a known cost
+	isExcluded bool    // by the steering rules, for example because it is full
+	cost       int64   // in steps of sameCost; 0 unless it is measured
+	hash       uint64  // decides among equal ones
 }
 
 // successorFor returns the member that takes a stranded peer. It returns 0 if the planet of the peer lists none of the members that are up.
@@ -59,12 +62,12 @@ func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, wi
 
 func newCandidate(m *fsm.Member, t *steer.Terms, peer vl1.Address) candidate {
 	c := candidate{
-		id: m.ID, weight: float64(cmp.Or(m.Weight, fsm.UsualWeight)) / fsm.UsualWeight, cost: t.Cost,
+		id: m.ID, weight: float64(cmp.Or(m.Weight, fsm.UsualWeight)) / fsm.UsualWeight, hash: mix(uint64(peer) ^ uint64(m.ID)<<48),
 		isMeasured: t.Out == steer.OutNot && (t.Measured >= 0 || t.Distance >= 0),
 		isExcluded: t.Out != steer.OutNot && t.Out != steer.OutUnknown && t.Out != steer.OutUnmeasured,
 	}
-	if !c.isMeasured {
-		c.cost = -int64(mix(uint64(peer)^uint64(m.ID)<<48) >> 1)
+	if c.isMeasured {
+		c.cost = t.Cost / sameCost
 	}
 	return c
 }
@@ -76,7 +79,7 @@ func chooseSuccessor(candidates []candidate, stranded int, lot float64) table.Me
 		candidates = slices.DeleteFunc(candidates, func(c candidate) bool { return c.isExcluded })
 	}
 	slices.SortFunc(candidates, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(index(b.isMeasured), index(a.isMeasured)), cmp.Compare(a.cost, b.cost), cmp.Compare(a.id, b.id))
+		return cmp.Or(cmp.Compare(index(b.isMeasured), index(a.isMeasured)), cmp.Compare(a.cost, b.cost), cmp.Compare(b.hash, a.hash))
 	})
 	weights := 0.0
 	for _, c := range candidates {

@@ -196,7 +196,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.add(PathsEvicted, s.expire(w.now))
 	w.dropClosed(s)
 	w.rerouted(s, route)
-	if s.endProbes(w.now) || w.now-s.heard.Load() > sessionExpiry || w.addressTaken(s) {
+	if s.endProbes(w.now) || w.hasExpired(s) || w.addressTaken(s) {
 		w.endSession(s)
 		return
 	}
@@ -229,6 +229,17 @@ func (w *worker) visit(s *session, book *rttBook) {
 	if w.now-book.membersChangedMs < followMembersFor {
 		s.considerSoon(w.now)
 	}
+}
+
+// hasExpired reports whether a session is no longer needed. That of a peer which another member serves ends with its paths: a client
+// leaves one at each member that it has tried at its start.
+func (w *worker) hasExpired(s *session) bool {
+	silence := w.now - s.heard.Load()
+	if silence <= pathExpiry {
+		return false
+	}
+	_, isElsewhere := w.elsewhere(s.id.Address, s)
+	return silence > sessionExpiry || (isElsewhere && s.standby.Load() == nil && !s.marks.has(markProbed))
 }
 
 func (w *worker) endSession(s *session) {

@@ -374,7 +374,8 @@ func (w *worker) keepStandbyOpen(s *session) {
 	isOnline := w.now-s.heard.Load() <= reopenFor
 	switch {
 	case at == nil:
-		if isOnline && w.now-sb.asked.Load() > proveFor { // or the answer may be on its way
+		isAwaited := w.now-sb.asked.Load() <= proveFor
+		if isOnline && !isAwaited && w.root.pacer.Take(pace.Standbys, 1, w.now) { // no peer may be able to reach this member
 			w.askToOpen(s, sb)
 		}
 	case s.away(at.addr.Addr(), w.now):

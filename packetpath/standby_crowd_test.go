@@ -181,3 +181,28 @@ func (l *lab) syntheticClient(n int, at string) *client {
 	l.know(id.Identity)
 	return c
 }
+
+// A knock serves a client sooner than the redirects would, so all get theirs before the first gets more.
+func TestACrowdGetsKnocksFirst(t *testing.T) {
+	const devices = 1_100
+	withStandbys(t, devices, func(l *lab) {
+		var crowd []*probedClient
+		for i := range devices {
+			c := l.syntheticClient(i, fmt.Sprintf("10.%d.%d.1:40000", 50+i/250, i%250))
+			c.hello(nil)
+			crowd = append(crowd, &probedClient{client: c})
+		}
+		liveTogether(45*time.Second, crowd...)
+		l.nodes[0].Stop()
+		l.lose(1)
+		time.Sleep(time.Second)
+		counters := l.nodes[1].Root.Stats().Counters
+		if knocks, redirects := counters[packetpath.PathResets], counters[packetpath.RescuePushes]; knocks != devices || redirects != 0 {
+			t.Errorf("%d knocks and %d redirects after a second, want a knock for each device", knocks, redirects)
+		}
+		time.Sleep(1500 * time.Millisecond)
+		if redirects := l.nodes[1].Root.Stats().Counters[packetpath.RescuePushes]; redirects != devices {
+			t.Errorf("%d of the %d devices that have not answered get a redirect", redirects, devices)
+		}
+	})
+}

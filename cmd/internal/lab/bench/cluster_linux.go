@@ -55,6 +55,12 @@ func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.Se
 	if err != nil {
 		return err
 	}
+	if r.c.atFirst {
+		crowd.OwnPlanet, err = r.keepAtFirst(ctx, *crowd.Planet)
+		if err != nil {
+			return err
+		}
+	}
 	for _, public := range p.identities {
 		secret := *id
 		secret.Identity = public
@@ -86,6 +92,16 @@ func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.Se
 		return err
 	}
 	return run.kill(ctx)
+}
+
+// keepAtFirst turns steering off, and returns an older planet that has only the first member.
+func (l *lab) keepAtFirst(ctx context.Context, planet vl1.World) (*vl1.World, error) {
+	planet.Timestamp--
+	planet.Roots = []vl1.Root{{Identity: planet.Roots[0].Identity, Endpoints: []netip.AddrPort{l.root.UDP}}}
+	a := admin.NewClient(l.root.Socket())
+	defer a.Close()
+	_, err := a.SetSetting(ctx, "steering", "off")
+	return &planet, err
 }
 
 // planetOfAll waits until the planet has an endpoint of each member.
@@ -273,8 +289,11 @@ func printClusters(stdout io.Writer, results []*mixResult) error {
 	fmt.Fprintln(w, "\nMIX\tSERVER\tCPU ÷ ALONE\tMEMORY ÷ ALONE\tDATAGRAMS A MINUTE BETWEEN MEMBERS\tSESSIONS\tSUBSCRIPTIONS")
 	for _, r := range results {
 		c := r.Cluster
-		fmt.Fprintf(w, "%s\t%s\t%.2f\t%.2f\t%.2f\t%.2f\t%.1f\n",
-			r.Mix, r.Server, c.CPUToAlone, c.MemoryToAlone, c.LinkDatagrams, c.Sessions, c.Subscriptions)
+		ratios := "-\t-"
+		if c.CPUToAlone != 0 {
+			ratios = fmt.Sprintf("%.2f\t%.2f", c.CPUToAlone, c.MemoryToAlone)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%.2f\t%.2f\t%.1f\n", r.Mix, r.Server, ratios, c.LinkDatagrams, c.Sessions, c.Subscriptions)
 	}
 	fmt.Fprintln(w, "\nThe figures are those of one device, at all members together. With a standby, a device has two sessions.")
 	for _, r := range results {

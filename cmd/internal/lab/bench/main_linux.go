@@ -50,6 +50,7 @@ type config struct {
 	otherClients int           // of the other root, under the mix
 	restart      bool          // rootd is restarted in the middle of the mix
 	nats         string        // in front of the devices of a cluster
+	atFirst      bool          // all devices are at the first member
 	kill         string        // which member is killed after the mix, or ""
 	watch        time.Duration // for how long its devices are watched at most
 }
@@ -90,6 +91,7 @@ func command(ctx context.Context, args []string, stdout, stderr io.Writer) error
 	flags.BoolVar(&c.restart, "restart", false, "with -mix: restart rootd after half of the time")
 	flags.StringVar(&c.nats, "nat", "port-restricted", "with -mix and -members: the NATs in front of the devices, as for rootswarm")
 	flags.StringVar(&c.kill, "kill", "", "with -mix and -members: kill the `largest` member or the leader at the end, and time the failover")
+	flags.BoolVar(&c.atFirst, "at-first", false, "with -mix and -members: all devices stay at the first member, and no single one is measured")
 	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill: the longest wait for the member's devices")
 	if err := flags.Parse(args); err != nil {
 		return err

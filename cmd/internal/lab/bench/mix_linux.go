@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 	"time"
@@ -105,6 +106,9 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 	if c.members > 1 {
 		subjects = aloneAndTogether(subjects, c.members)
 	}
+	if c.atFirst {
+		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return s.members == 1 })
+	}
 	var results []*mixResult
 	for _, m := range mixes {
 		if !c.only.MatchString(m.name) {
@@ -115,7 +119,7 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", m.name, s.name, err)
 			}
-			if r.Cluster != nil {
+			if r.Cluster != nil && !c.atFirst {
 				r.compare(results[len(results)-1])
 			}
 			results = append(results, r)

@@ -47,6 +47,7 @@ const (
 
 type config struct {
 	planet     *vl1.World
+	ownPlanet  *vl1.World // see [Crowd]
 	clients    int
 	identities string
 	synthetic  bool

@@ -14,6 +14,7 @@ import (
 // Crowd describes idle clients of version 1.14 on loopback, for a program that controls the run itself.
 type Crowd struct {
 	Planet     *vl1.World
+	OwnPlanet  *vl1.World // that the clients have, if it lacks some endpoints of Planet
 	Identities []*vl1.SecretIdentity
 	NetworkOf  func(client int) vl2.NetworkID // nil: they join none
 	Partners   bool                           // each sends a frame a minute to another one
@@ -25,7 +26,7 @@ type Crowd struct {
 func Start(ctx context.Context, c Crowd) (*Swarm, error) {
 	family, badFamily := client.FamilyByName("1.14")
 	cfg := &config{
-		planet: c.Planet, clients: len(c.Identities), mix: []*client.Family{family}, ramp: c.Ramp,
+		planet: c.Planet, ownPlanet: c.OwnPlanet, clients: len(c.Identities), mix: []*client.Family{family}, ramp: c.Ramp,
 		join: c.NetworkOf != nil, networkOf: c.NetworkOf, joinEvery: time.Minute, renews: true,
 		loopback: true, shards: 1, perNode: 2, poll: time.Millisecond, natTimeout: defaultNATTimeout, frameSize: frameMin, fresh: 1, bulkRate: 1,
 	}

@@ -66,7 +66,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
 			network = cfg.networkOf(i)
 		}
 		o := client.Options{
-			Family: cfg.mix[i%len(cfg.mix)], Identity: ids[i], Planet: cfg.planet, Seed: cfg.seed ^ run, Sockets: sockets,
+			Family: cfg.mix[i%len(cfg.mix)], Identity: ids[i], Planet: cmp.Or(cfg.ownPlanet, cfg.planet), Seed: cfg.seed ^ run, Sockets: sockets,
 			Networks: []uint64{uint64(network)}, Subscribes: cfg.join, AllowLoopback: cfg.loopback, Jitter: 60,
 			Repeats: cfg.fresh > 1, Agreed: agreed[i],
 		}
