@@ -32,6 +32,8 @@
 //	latency.go    claims and corrects long round trips      sweep.go      resets all clients of this member
 //	restart.go    notices that a client has restarted       hubs.go       resets all users of a gateway or server
 //	failover_share.go, failover_redirect.go, failover_pin.go  the three steps of a failover
+//	failover_successor.go  which member takes a peer        standby_parked.go  standbys without a session
+//	address_table.go, session_table.go  find a session      multicast_likes.go, multicast_table.go  pass on and keep subscriptions
 //
 // # Goroutines
 //
@@ -49,7 +51,7 @@
 // # Shared state
 //
 // Workers find a session without a lock. A packet on a known path writes only atomics. The mutex of the session is for adding, confirming and
-// removing paths. [session] and [sessionTable] document which goroutine writes each field. The compiled steering rules and the set of peers to measure are
+// removing paths. [session] and [addressTable] document which goroutine writes each field. The compiled steering rules and the set of peers to measure are
 // immutable values behind atomic pointers.
 //
 // # Invariants

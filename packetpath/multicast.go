@@ -13,7 +13,8 @@ import (
 // group, and gets some members of it. The answers need not be complete, so the subscriptions are not in the log: after a restart the
 // table fills again within two minutes.
 //
-// Each group has two home members. Every member sends the subscriptions that it receives to both, and asks both when a client gathers.
+// Each group has two home members. Every member sends the subscriptions that it receives to both (multicast_likes.go), and asks both when
+// a client gathers.
 
 // gather answers with members of a multicast group.
 func (w *worker) gather(s *session, p vl1.Packet, from origin) {
