@@ -343,13 +343,14 @@ func (s *session) forget(v6 bool) {
 	s.choose()
 }
 
-// passToManager passes the peers of the batch to the handoff manager. It drops those that do not fit into the queue; a later packet of the peer
-// queues it again.
+// passToManager passes the peers of the batch to the handoff manager. It drops those that do not fit into the queue; the next visit or a
+// later packet of the peer queues it again.
 func (w *worker) passToManager() {
 	for _, s := range w.hints {
 		select {
 		case w.root.hints <- s:
 		default:
+			s.considerSoon(w.now)
 			w.inc(HandoffHintsDropped)
 		}
 	}

@@ -153,6 +153,7 @@ func (c *handoffManager) measureIfDue(state *fsm.State, s *session, rec *table.R
 			return false
 		}
 		w.inc(MeasurementsPostponed)
+		s.considerSoon(w.now) // after a minute, the rate of probes would have fallen again
 		return held == nil && rec.Handoff.At == 0 && now.rttMs > guessAbove
 	}
 	slices.Sort(members)

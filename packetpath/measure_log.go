@@ -14,7 +14,7 @@ import (
 // measurement at most.
 const (
 	rowQueue  = 4096  // rows that wait for the maintenance loop
-	rowsEvery = 1_000 // ms between two proposals to the log
+	rowsEvery = 1_000 // ms between two proposals to the log, unless the rows fill one
 )
 
 // measuredRow is this member's round trip to an address.
@@ -38,7 +38,8 @@ func (w *worker) logRoundTrip(addr netip.Addr, t *tally) {
 // offerRoundTrips proposes the rows that have arrived, in one entry. The first measurement in a wide area stands for all of it.
 func (m *maintenance) offerRoundTrips() {
 	r := m.root
-	if r.roundTrips == nil || len(r.rows) == 0 || m.now-m.offeredMs < rowsEvery {
+	isDue := m.now-m.offeredMs >= rowsEvery || len(r.rows) >= fsm.MaxRoundTrips
+	if r.roundTrips == nil || len(r.rows) == 0 || !isDue {
 		return
 	}
 	m.offeredMs = m.now

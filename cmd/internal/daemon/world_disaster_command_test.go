@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/snapshot/restore"
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
 )
 
@@ -78,15 +79,8 @@ func (c *container) runRootctl(ctx context.Context, process *incarnation, stdin 
 
 // converse is runRootctl with an operator who may answer prompts.
 func (c *container) converse(ctx context.Context, process *incarnation, with *dialogue, args commandLine) commandResult {
-	var stderr strings.Builder
-	variables := map[string]string{"ROOTD_DATA_DIR": c.dir}
-	machine := rootctl.Machine{
-		Stdin: with, Stdout: &with.screen, Stderr: &stderr, Now: process.platform().Now, Network: c.networkOf(process),
-		Getenv: func(name string) string { return variables[name] }, Interactive: with.input == nil,
-	}
 	before := c.storedEpoch()
-	code := rootctl.Run(ctx, machine, slices.Concat(args, []string{"--output=json"}))
-	o := commandResult{with.screen.String(), stderr.String(), code}
+	o := process.runRootctl(ctx, c.proberIdentity, with, args)
 	mayRestore := args[0] == "restore" || args[0] == "recover" || args.value("--from") != ""
 	if !mayRestore || c.storedEpoch() == before || ctx.Err() != nil {
 		return o
@@ -95,7 +89,7 @@ func (c *container) converse(ctx context.Context, process *incarnation, with *di
 		Plan   *restore.Plan
 		Others []restore.Other
 	}
-	if err := json.Unmarshal([]byte(o.stdout), &printed); err != nil || printed.Plan == nil || code != 0 {
+	if err := json.Unmarshal([]byte(o.stdout), &printed); err != nil || printed.Plan == nil || o.code != 0 {
 		c.d.Errorf("%s: rootctl %q has begun a new epoch, but does not say so: %+v", c.name, args, o)
 		return o
 	}
@@ -104,15 +98,27 @@ func (c *container) converse(ctx context.Context, process *incarnation, with *di
 	return o
 }
 
-// networkOf returns the network of a process of this machine.
-func (c *container) networkOf(process *incarnation) *rootctl.Network {
-	p := process.platform()
+// runRootctl runs the real rootctl in this process.
+func (l *incarnation) runRootctl(ctx context.Context, prober *vl1.SecretIdentity, with *dialogue, args commandLine) commandResult {
+	var stderr strings.Builder
+	variables := map[string]string{"ROOTD_DATA_DIR": l.host.dir}
+	machine := rootctl.Machine{
+		Stdin: with, Stdout: &with.screen, Stderr: &stderr, Now: l.platform().Now, Network: l.rootctlNetwork(prober),
+		Getenv: func(name string) string { return variables[name] }, Interactive: with.input == nil,
+	}
+	code := rootctl.Run(ctx, machine, slices.Concat(args, []string{"--output=json"}))
+	return commandResult{with.screen.String(), stderr.String(), code}
+}
+
+// rootctlNetwork returns the network of this process.
+func (l *incarnation) rootctlNetwork(proberIdentity *vl1.SecretIdentity) *rootctl.Network {
+	h, p := l.host, l.platform()
 	prober := probe.New(p.DialUDP)
-	prober.UseIdentity(c.proberIdentity)
+	prober.UseIdentity(proberIdentity)
 	return &rootctl.Network{
 		DialTCP: p.DialTCP,
 		DialAdmin: func(ctx context.Context, _ string) (net.Conn, error) {
-			return p.DialTCP(ctx, netip.AddrPortFrom(c.v4, adminPort).String())
+			return p.DialTCP(ctx, netip.AddrPortFrom(h.v4, adminPort).String())
 		},
 		Prober: prober,
 		Sockets: join.Sockets{
@@ -121,14 +127,14 @@ func (c *container) networkOf(process *incarnation) *rootctl.Network {
 				if err != nil {
 					return nil, err
 				}
-				return c.w.tcp.Host(c.v4).Listen(at.Port())
+				return h.w.tcp.Host(h.v4).Listen(at.Port())
 			},
 			ListenPacket: func(_, address string) (net.PacketConn, error) {
 				at, err := netip.ParseAddrPort(address)
 				if err != nil {
 					return nil, err
 				}
-				socket, err := process.listenUDP(at, udp.Options{})
+				socket, err := l.listenUDP(at, udp.Options{})
 				if err != nil {
 					return nil, err
 				}

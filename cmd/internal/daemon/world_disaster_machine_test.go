@@ -49,9 +49,9 @@ func (d *disasters) newContainer(n int) *container {
 }
 
 // machineFlags describe the machine to a command that makes it a member.
-func (c *container) machineFlags() []string {
-	flags := []string{"--name", c.name, "--start=false"}
-	for _, endpoint := range c.endpoints() {
+func (h *host) machineFlags() []string {
+	flags := []string{"--name", h.name, "--start=false"}
+	for _, endpoint := range h.endpoints() {
 		flags = append(flags, "--endpoint", endpoint.String())
 	}
 	return flags

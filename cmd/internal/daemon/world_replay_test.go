@@ -1,11 +1,9 @@
 package daemon
 
 import (
-	"crypto/sha256"
 	"encoding/binary"
 	"flag"
 	"fmt"
-	"hash"
 	"hash/crc32"
 	"net/netip"
 	"os"
@@ -45,12 +43,20 @@ func replayOrParallel(t *testing.T) {
 // log entries in these segments. The methods of a nil digest do nothing.
 type digest struct {
 	mu      sync.Mutex // guards the following
-	sum     hash.Hash
+	sum     uint64
 	packets int
 	head    []byte // scratch space
 }
 
-func newDigest() *digest { return &digest{sum: sha256.New()} }
+func newDigest() *digest { return &digest{} }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// add mixes some bytes into the sum. Nobody forges a run, and SHA-256 would take longer than the packet itself.
+func (d *digest) add(b []byte) {
+	const odd = 0x9e3779b97f4a7c15
+	d.sum = (d.sum ^ d.sum>>32 ^ uint64(crc32.Checksum(b, castagnoli))) * odd
+}
 
 func (d *digest) addPacket(from, to netip.AddrPort, payload []byte) {
 	if d == nil {
@@ -63,8 +69,8 @@ func (d *digest) addPacket(from, to netip.AddrPort, payload []byte) {
 	d.head, _ = from.AppendBinary(d.head) // never fails
 	d.head, _ = to.AppendBinary(d.head)
 	d.head = binary.BigEndian.AppendUint32(d.head, uint32(len(payload)))
-	d.sum.Write(d.head)
-	d.sum.Write(payload)
+	d.add(d.head)
+	d.add(payload)
 	if *worldPackets {
 		fmt.Printf("%s packet %d from %v to %v: %d bytes, CRC %08x\n",
 			time.Now().Format(time.StampMicro), d.packets, from, to, len(payload), crc32.ChecksumIEEE(payload))
@@ -78,7 +84,7 @@ func (d *digest) addState(l *incarnation) {
 	state := l.cluster.View().State()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	fmt.Fprintln(d.sum, l.host.name, state.Index, state.Hash())
+	d.add(fmt.Appendln(nil, l.host.name, state.Index, state.Hash()))
 }
 
 // print writes the line that make replay ends with.
@@ -88,5 +94,5 @@ func (d *digest) print() {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	fmt.Printf("digest %x of %d packets\n", d.sum.Sum(nil)[:16], d.packets)
+	fmt.Printf("digest %016x of %d packets\n", d.sum, d.packets)
 }

@@ -104,8 +104,8 @@ func (ms machines) StopClient(d *faults.Device) { ms.tr.node(d.Name).home.Stop()
 func (ms machines) StartClient(d *faults.Device) error { return ms.tr.node(d.Name).home.Start(0) }
 
 func (ms machines) SetAccess(ctx context.Context, d *faults.Device, out bool) error {
-	to := network.Device{Network: ms.tr.network(0), Address: ms.tr.node(d.Name).home.Address(), Authorized: !out}
-	return ms.tr.change(ctx, fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: to}}})
+	to := network.Device{Network: ms.tr.fleet.network(0), Address: ms.tr.node(d.Name).home.Address(), Authorized: !out}
+	return ms.tr.fleet.change(ctx, fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: to}}})
 }
 
 func (ms machines) AwaitWhole(ctx context.Context) error {

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"context"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -15,10 +14,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	labnet "github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -47,54 +44,8 @@ const (
 )
 
 // network returns the ID of a network of Alice. The nodes are in the first.
-func (tr *trial) network(index int) vl2.NetworkID {
-	return vl2.MakeNetworkID(tr.fleet.root().Address, uint32(index+1))
-}
-
 func (tr *trial) node(name string) *node {
 	return tr.nodes[slices.IndexFunc(tr.nodes, func(n *node) bool { return n.Name == name })]
-}
-
-// change is a change by an operator of Alice.
-func (tr *trial) change(ctx context.Context, c fsm.Command) error {
-	_, err := tr.fleet.leader().cluster.Log.Change(guard.By(ctx, guard.Command), "change networks", c)
-	return err
-}
-
-func (tr *trial) mustChange(c fsm.Command) {
-	if err := tr.change(tr.ctx, c); err != nil {
-		tr.fleet.Fatal(err)
-	}
-}
-
-// createNetwork creates a private network. Only the first has a DNS.
-func (tr *trial) createNetwork(index int) {
-	create := network.Change{
-		Op: network.NetworkCreate, Set: network.NetworkAssign | network.NetworkRoutes | network.NetworkPools | network.NetworkRules,
-		To: network.Network{
-			ID: tr.network(index), AssignV4: true, Routes: []vl2.Route{{Target: trialSubnet}},
-			Pools: []network.Pool{{First: netip.MustParseAddr("10.99.1.1"), Last: netip.MustParseAddr("10.99.255.254")}},
-			Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionAccept}}),
-		},
-	}
-	if index == 0 {
-		create.Set |= network.NetworkServices | network.NetworkDNS
-		create.To.Services = []network.Service{{Name: "dns", Addresses: []netip.Addr{trialDNS}, Names: true}}
-		create.To.DNSDomain = trialDomain
-	}
-	tr.mustChange(&fsm.Network{Change: create})
-}
-
-// admit authorizes devices in a network.
-func (tr *trial) admit(index int, ids []*vl1.SecretIdentity) {
-	var changes network.DeviceChanges
-	for _, id := range ids {
-		to := network.Device{Network: tr.network(index), Address: id.Address, Authorized: true}
-		changes = append(changes, network.DeviceChange{Set: network.DeviceAuthorized, To: to})
-	}
-	for part := range slices.Chunk(changes, network.MaxDeviceChanges) {
-		tr.mustChange(fsm.Devices{DeviceChanges: part})
-	}
 }
 
 // addHome adds a home at a site. It gives the client what all clients of a trial have.
@@ -128,8 +79,8 @@ func (tr *trial) addNodes() {
 	}
 	tr.fleet.preload(ids)
 	tr.fleet.bob.preload(ids)
-	tr.createNetwork(0)
-	tr.admit(0, ids)
+	tr.fleet.createNetwork(0)
+	tr.fleet.admit(0, ids)
 	var nodes []*node
 	for i, plan := range plans {
 		plan.Names = plan.Names && isReplay() // only that runtime can run the IP stack of the DNS in virtual time
@@ -137,18 +88,18 @@ func (tr *trial) addNodes() {
 	}
 	tr.Change(func() { tr.nodes = nodes })
 	route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{tr.node("gateway").home.Address()}}
-	tr.mustChange(&fsm.Network{Change: network.Change{
-		Set: network.NetworkGatewayRoutes, To: network.Network{ID: tr.network(0), GatewayRoutes: []network.GatewayRoute{route}},
+	tr.fleet.mustChange(&fsm.Network{Change: network.Change{
+		Set: network.NetworkGatewayRoutes, To: network.Network{ID: tr.fleet.network(0), GatewayRoutes: []network.GatewayRoute{route}},
 	}})
 }
 
 func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity) *node {
 	n := &node{}
 	tr.Change(func() { n.Device = tr.AddDevice(plan, "model") })
-	stored, _ := tr.fleet.leader().cluster.View().State().Networks.Device(tr.network(0), id.Address)
+	stored, _ := tr.fleet.leader().cluster.View().State().Networks.Device(tr.fleet.network(0), id.Address)
 	n.ip = stored.Addresses[0]
 	o := homes.HomeOptions{
-		Client: client.Options{Identity: id, Networks: []uint64{uint64(tr.network(0))}, Private: true, Announces: true, Subscribes: true},
+		Client: client.Options{Identity: id, Networks: []uint64{uint64(tr.fleet.network(0))}, Private: true, Announces: true, Subscribes: true},
 		Router: tr.fleet.homes.Linux(plan.NAT),
 		Deliver: func(c *client.Client, e *client.Env, from vl1.Address, _ uint8, packet []byte) {
 			tr.deliver(n, c, e, from, packet)
@@ -220,7 +171,7 @@ func (tr *trial) ask(p *faults.Probe) {
 	}
 	from.home.Do(func(c *client.Client, e *client.Env) {
 		if via, hasRoute := c.Gateway(packet.Destination()); hasRoute {
-			_ = c.SendEthernet(e, uint64(tr.network(0)), tr.owner(via), etherTypeIPv4, packet) // it is in that network
+			_ = c.SendEthernet(e, uint64(tr.fleet.network(0)), tr.owner(via), etherTypeIPv4, packet) // it is in that network
 		}
 	})
 }
@@ -240,7 +191,7 @@ func (tr *trial) deliver(n *node, c *client.Client, e *client.Env, from vl1.Addr
 		return
 	}
 	if pong, isPing := packet.Pong(); isPing {
-		_ = c.SendEthernet(e, uint64(tr.network(0)), from, etherTypeIPv4, pong) // it is in that network
+		_ = c.SendEthernet(e, uint64(tr.fleet.network(0)), from, etherTypeIPv4, pong) // it is in that network
 		return
 	}
 	tr.Lock()

@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	trialScenario = flag.String("trial.scenario", "", "what TestTrial runs, as JSON; make replay sets it")
+	trialScenario = flag.String("trial.scenario", "", "what TestTrial or TestScale runs, as JSON; make replay sets it")
 	trialSteps    = flag.String("trial.steps", "", "file to which TestTrial writes its steps, as JSON")
 )
 

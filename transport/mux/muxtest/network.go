@@ -27,8 +27,10 @@ type Network struct {
 	listeners map[netip.AddrPort]*openPort
 	conns     map[*memConn]struct{}
 	delay     func(from, to netip.Addr) time.Duration
-	observe   func(from, to netip.AddrPort, data []byte) // may be nil
-	cuts      map[link]time.Time                         // start of each cut
+	observe   func(from, to netip.AddrPort, data []byte)         // may be nil
+	queue     func(from, to netip.Addr, bytes int) time.Duration // may be nil
+	window    int                                                // bytes under way in one direction before a write blocks
+	cuts      map[link]time.Time                                 // start of each cut
 	blocked   map[netip.Addr]bool
 	port      uint16 // last automatically chosen port
 }
@@ -43,6 +45,7 @@ func NewNetwork() *Network {
 		delay:     func(_, _ netip.Addr) time.Duration { return 0 },
 		cuts:      map[link]time.Time{},
 		blocked:   map[netip.Addr]bool{},
+		window:    256 << 10,
 	}
 }
 
@@ -52,6 +55,14 @@ func (n *Network) SetDelay(f func(from, to netip.Addr) time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.delay = f
+}
+
+// SetBandwidth sets how many bytes may be under way in one direction of a connection, and a function that returns how long a write
+// waits for its links. That time is added to the delay. The function runs with the network locked.
+func (n *Network) SetBandwidth(window int, queue func(from, to netip.Addr, bytes int) time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.window, n.queue = window, queue
 }
 
 // SetObserver sets a function that sees all data that is sent. It runs with the network locked, and must not keep the data.
@@ -215,9 +226,6 @@ func (n *Network) connect(from netip.Addr, to netip.AddrPort) (*memConn, error) 
 	return a, nil
 }
 
-// pipeSize is the number of bytes under way in one direction before a write blocks.
-const pipeSize = 256 << 10
-
 // segment is a part of a stream.
 type segment struct {
 	data     []byte // empty: the stream ends here
@@ -282,7 +290,7 @@ func (c *memConn) Write(b []byte) (n int, err error) {
 		if c.other.closed {
 			return n, syscall.EPIPE
 		}
-		if k := min(len(b)-n, pipeSize-c.other.size); k > 0 {
+		if k := min(len(b)-n, c.net.window-c.other.size); k > 0 {
 			c.send(b[n : n+k])
 			n += k
 		} else {
@@ -298,6 +306,9 @@ func (c *memConn) send(data []byte) {
 	}
 	now, to := time.Now(), c.other
 	at := now.Add(c.net.delay(c.local.Addr(), c.remote.Addr()))
+	if c.net.queue != nil {
+		at = at.Add(c.net.queue(c.local.Addr(), c.remote.Addr(), len(data)))
+	}
 	if n := len(to.in); n > 0 && to.in[n-1].at.After(at) {
 		at = to.in[n-1].at
 	}

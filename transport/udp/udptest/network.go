@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -44,6 +43,8 @@ type Network struct {
 	sent  uint64                     // datagrams so far
 	cuts  map[[2]netip.Addr]struct{} // both directions of every cut pair
 	port  uint16                     // last port chosen for port 0
+	began time.Time                  // see now
+	spare spareDatagrams
 }
 
 const (
@@ -146,6 +147,14 @@ func (n *Network) Listen(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 	return s.open(), nil
 }
 
+// now returns the time since the first call. The network is locked.
+func (n *Network) now() time.Duration {
+	if n.began.IsZero() {
+		n.began = time.Now()
+	}
+	return time.Since(n.began)
+}
+
 // plainAddr converts an address to the form that real sockets report.
 func plainAddr(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
@@ -180,7 +189,7 @@ func (n *Network) send(from, to netip.AddrPort, payload []byte) bool {
 	for range 1 + f.Extra {
 		n.sent++
 		if len(socks) > 0 {
-			socks[spread(from, len(socks))].push(&flight{at: time.Now().Add(f.Delay), number: n.sent, from: from, payload: slices.Clone(payload)})
+			socks[spread(from, len(socks))].push(n.spare.get(from, payload), f.Delay)
 		} else if n.sink != nil {
 			n.sink(from, to, payload, f.Delay)
 		}

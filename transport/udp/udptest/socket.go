@@ -1,12 +1,11 @@
 package udptest
 
 import (
-	"cmp"
-	"container/heap"
 	"net"
 	"net/netip"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/rootd/rootd/transport/udp"
@@ -23,7 +22,7 @@ type socket struct {
 
 	// Guarded by net.mu.
 	underWay    flights
-	queue       []*flight // that have arrived
+	queue       []*datagram // that have arrived
 	descriptors int
 	stats       udp.Stats
 }
@@ -35,22 +34,24 @@ func (s *socket) open() *memConn {
 }
 
 // push sends a datagram on its way to the socket. The network is locked.
-func (s *socket) push(f *flight) {
-	s.admit(time.Now()) // or a socket that nobody reads would keep all datagrams
-	heap.Push(&s.underWay, f)
-	if s.underWay[0] == f {
+func (s *socket) push(d *datagram, delay time.Duration) {
+	now := s.net.now()
+	s.admit(now) // or a socket that nobody reads would keep all datagrams
+	s.underWay.push(flight{at: now + delay, number: s.net.sent, datagram: d})
+	if s.underWay[0].datagram == d {
 		s.wakeReader()
 	}
 }
 
 // admit moves the datagrams that have arrived to the queue, as far as there is room. The network is locked.
-func (s *socket) admit(now time.Time) {
-	for len(s.underWay) > 0 && !s.underWay[0].at.After(now) {
-		f := heap.Pop(&s.underWay).(*flight)
+func (s *socket) admit(now time.Duration) {
+	for len(s.underWay) > 0 && s.underWay[0].at <= now {
+		d := s.underWay.pop()
 		if len(s.queue) < s.limit {
-			s.queue = append(s.queue, f)
+			s.queue = append(s.queue, d)
 		} else {
 			s.stats.Overflowed++
+			s.net.spare.put(d)
 		}
 	}
 }
@@ -65,7 +66,8 @@ func (s *socket) wakeReader() {
 // memConn is a descriptor of a socket.
 type memConn struct {
 	*socket
-	done chan struct{} // closed when it stops reading
+	done  chan struct{}              // closed when it stops reading
+	timer atomic.Pointer[time.Timer] // of the last wait, for the next one
 
 	// Guarded by net.mu.
 	deadline time.Time
@@ -129,7 +131,7 @@ func (c *memConn) take(batch []udp.Message) (n int, next time.Time, err error) {
 	case !c.deadline.IsZero() && !now.Before(c.deadline):
 		return 0, next, os.ErrDeadlineExceeded
 	}
-	c.admit(now)
+	c.admit(c.net.now())
 	n = min(len(batch), len(c.queue))
 	for i, f := range c.queue[:n] {
 		m := &batch[i]
@@ -138,12 +140,19 @@ func (c *memConn) take(batch []udp.Message) (n int, next time.Time, err error) {
 			c.stats.Truncated++
 			m.N = 0
 		}
+		c.net.spare.put(f)
 	}
 	clear(c.queue[:n])
-	c.queue = c.queue[n:]
+	if n == len(c.queue) {
+		c.queue = c.queue[:0] // keeps its memory
+	} else {
+		c.queue = c.queue[n:]
+	}
 	next = c.deadline
-	if len(c.underWay) > 0 && (next.IsZero() || c.underWay[0].at.Before(next)) {
-		next = c.underWay[0].at
+	if len(c.underWay) > 0 {
+		if at := c.net.began.Add(c.underWay[0].at); next.IsZero() || at.Before(next) {
+			next = at
+		}
 	}
 	return n, next, nil
 }
@@ -152,7 +161,13 @@ func (c *memConn) take(batch []udp.Message) (n int, next time.Time, err error) {
 func (c *memConn) wait(until time.Time) {
 	var expired <-chan time.Time
 	if !until.IsZero() {
-		t := time.NewTimer(time.Until(until))
+		t := c.timer.Swap(nil)
+		if t == nil {
+			t = time.NewTimer(time.Until(until))
+		} else {
+			t.Reset(time.Until(until))
+		}
+		defer c.timer.Store(t)
 		defer t.Stop()
 		expired = t.C
 	}
@@ -179,7 +194,7 @@ func (c *memConn) LocalAddr() netip.AddrPort { return c.local }
 func (c *memConn) Stats() udp.Stats {
 	c.net.mu.Lock()
 	defer c.net.mu.Unlock()
-	c.admit(time.Now())
+	c.admit(c.net.now())
 	stats := c.stats
 	stats.Waiting = len(c.queue) * stats.RecvBuffer / c.limit
 	return stats
@@ -222,33 +237,4 @@ func (s *memSender) Write(batch []udp.Message) (sent int, err error) {
 		}
 	}
 	return sent, nil
-}
-
-// flight is a datagram between Write and Read.
-type flight struct {
-	at      time.Time // of arrival
-	number  uint64    // keeps the order of those that arrive together
-	from    netip.AddrPort
-	payload []byte
-}
-
-// flights is a heap, with the next to arrive first.
-type flights []*flight
-
-func (h flights) Len() int { return len(h) }
-
-func (h flights) Less(i, j int) bool {
-	return cmp.Or(h[i].at.Compare(h[j].at), cmp.Compare(h[i].number, h[j].number)) < 0
-}
-
-func (h flights) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-
-func (h *flights) Push(f any) { *h = append(*h, f.(*flight)) }
-
-func (h *flights) Pop() any {
-	last := len(*h) - 1
-	f := (*h)[last]
-	(*h)[last] = nil
-	*h = (*h)[:last]
-	return f
 }

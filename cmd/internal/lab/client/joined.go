@@ -36,6 +36,9 @@ func (c *Client) keepConfigured(e *Env) {
 // IsConfigured reports whether a client with [Options.Private] has a configuration.
 func (c *Client) IsConfigured() bool { return c.joined.own != nil }
 
+// LacksConfiguration reports whether a client has [Options.Private], and no configuration.
+func (c *Client) LacksConfiguration() bool { return c.joined != nil && !c.IsConfigured() }
+
 // takeChunk applies a configuration with its last chunk. It drops one whose chunks come out of order, which a real client sorts.
 func (j *joined) takeChunk(chunk configChunk, now int64) {
 	if chunk.index == 0 {

@@ -25,11 +25,10 @@ const slack = time.Millisecond
 
 // Cores are the processors of a machine. Any goroutine may use them.
 type Cores struct {
-	count float64
-
 	mu        sync.Mutex // guards what follows
+	count     float64
 	busyUntil time.Time
-	used      time.Duration
+	busy      time.Duration
 	thawed    chan struct{} // nil unless the machine is frozen
 }
 
@@ -43,15 +42,22 @@ func (c *Cores) Spend(work time.Duration) {
 	if now := time.Now(); c.busyUntil.Before(now) {
 		c.busyUntil = now
 	}
-	c.busyUntil = c.busyUntil.Add(time.Duration(float64(work) / c.count))
-	c.used += work
+	takes := time.Duration(float64(work) / c.count)
+	c.busyUntil, c.busy = c.busyUntil.Add(takes), c.busy+takes
+}
+
+// Resize sets the number of cores for all further work.
+func (c *Cores) Resize(count float64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.count = count
 }
 
 // Busy returns for how long all cores together have worked, or will have when the queue is empty.
 func (c *Cores) Busy() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Duration(float64(c.used) / c.count)
+	return c.busy
 }
 
 // Freeze stops the readers and drops what is written, or ends that.

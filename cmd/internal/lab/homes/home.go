@@ -139,6 +139,15 @@ func (h *Home) Inspect(f func(c *client.Client, now int64)) {
 	f(h.client, h.homes.env.Now)
 }
 
+// InspectAll is [Home.Inspect] for all homes, in the order of their numbers.
+func (hs *Homes) InspectAll(f func(number int, c *client.Client, now int64)) {
+	hs.lock()
+	defer hs.mu.Unlock()
+	for number, h := range hs.all {
+		f(number, h.client, hs.env.Now)
+	}
+}
+
 // ChangeRouter calls f with the router.
 func (h *Home) ChangeRouter(f func(*Router)) {
 	h.homes.lock()

@@ -106,7 +106,7 @@ func addresses(number int) [2]netip.Addr {
 
 // Arrive takes a datagram from the internet, which reaches its router after a delay. It may be called from within [Options.Send].
 func (hs *Homes) Arrive(from, to netip.AddrPort, b []byte, delay time.Duration) {
-	hs.schedule.add(time.Now().Add(delay), event{datagram: &datagram{from, to, slices.Clone(b)}})
+	hs.schedule.addDatagram(time.Now().Add(delay), from, to, b)
 }
 
 // homeAt returns the home that has an address or has had it, or nil.

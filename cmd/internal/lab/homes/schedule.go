@@ -30,6 +30,10 @@ type schedule struct {
 	pending int   // events in the slots
 	done    int64 // the last millisecond whose events were taken
 	wakesAt int64
+
+	// What has been handled is used again, because allocations would cost a crowd much of its time.
+	spareSlots     [][]event
+	spareDatagrams []*datagram
 }
 
 func (s *schedule) begin() {
@@ -41,13 +45,54 @@ func (s *schedule) begin() {
 func (s *schedule) add(at time.Time, e event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.insert(at, e)
+}
+
+// addDatagram is add for a copy of a datagram.
+func (s *schedule) addDatagram(at time.Time, from, to netip.AddrPort, payload []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := takeLast(&s.spareDatagrams)
+	if d == nil {
+		d = new(datagram)
+	}
+	d.from, d.to, d.payload = from, to, append(d.payload[:0], payload...)
+	s.insert(at, event{datagram: d})
+}
+
+// takeLast returns the zero value if the list is empty.
+func takeLast[T any](list *[]T) (last T) {
+	if n := len(*list); n > 0 {
+		last, *list = (*list)[n-1], (*list)[:n-1]
+	}
+	return last
+}
+
+// recycle takes back the events of a slot.
+func (s *schedule) recycle(events []event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range events {
+		if e.datagram != nil {
+			s.spareDatagrams = append(s.spareDatagrams, e.datagram)
+		}
+	}
+	s.spareSlots = append(s.spareSlots, events[:0])
+}
+
+// insert is add for a caller that holds the lock.
+func (s *schedule) insert(at time.Time, e event) {
 	if s.pending == 0 { // the runner may have slept for long
 		s.done = max(s.done, time.Now().UnixMilli()-1)
 	}
 	s.pending++
 	ms := at.Add(time.Millisecond - 1).UnixMilli()
 	ms = min(max(ms, s.done+1), s.done+horizon)
-	s.slots[ms%horizon] = append(s.slots[ms%horizon], e)
+	slot := &s.slots[ms%horizon]
+	if *slot == nil {
+		*slot = takeLast(&s.spareSlots)
+	}
+	*slot = append(*slot, e)
 	if ms < s.wakesAt {
 		s.wakesAt = ms
 		select {
@@ -90,6 +135,7 @@ func (s *schedule) run(ctx context.Context, handle func([]event)) {
 		events, next := s.take(time.Now().UnixMilli())
 		if len(events) > 0 {
 			handle(events)
+			s.recycle(events)
 			continue
 		}
 		timer.Reset(time.Until(time.UnixMilli(next)))

@@ -28,6 +28,7 @@ Examples:
   make replay SEED=7 ARGS=-shrink                        a short history that still fails
   make replay SEED=1-200 ARGS="-count 5 -twice"          check that seeds repeat
   make replay ARGS="-crowd 50000 -faults kill"
+  make scale DEVICES=50000                               six and six members through deaths, upgrades and a restore
   make replay SEED=1-20 ARGS="-test TestRescueFarAway"   another test of whole members
 
 Exit codes: 0 all rules held, 1 a rule was broken, two runs differ or a run failed, 2 wrong usage.
@@ -111,6 +112,9 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.IntVar(&s.Crowd, "crowd", 0, "further devices, which do what idle clients do")
 	flags.Float64Var(&s.InNetworks, "in-networks", s.InNetworks, "share of the crowd that is in networks")
 	flags.Float64Var(&s.Cores, "cores", s.Cores, "cores of each member; each comes with 2 GiB")
+	flags.StringVar(&s.Events, "events", "", "in place of the faults, run six and six members and the crowd through these `events`: "+
+		"all, none, or some of "+strings.Join(scenario.AllEvents(), ","))
+	flags.BoolVar(&s.HalfCores, "half-cores", false, "with -events: leave the members only the cores that the busiest one uses when idle")
 	flags.StringVar(&o.test, "test", "", "run the tests of whole members that match this `regexp`, in place of the faults")
 	flags.BoolVar(&o.short, "short", false, "with -test: run the short form of the tests")
 	flags.StringVar(&o.without, "without", "", "send no resets for these `reasons`, separated by commas, to see what they are needed for")
@@ -162,8 +166,8 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, errors.New("-jobs must be at least 1")
 	case len(o.seeds) > 1 && (o.shrink || o.Device != "" || o.profile != ""):
 		return o, errors.New("-shrink, -device and -cpuprofile need one seed")
-	case o.shrink && (o.twice || o.json || o.Device != ""):
-		return o, errors.New("-shrink excludes -twice, -device and -o json")
+	case o.shrink && (o.twice || o.json || o.Device != "" || o.Events != ""):
+		return o, errors.New("-shrink excludes -twice, -device, -events and -o json")
 	case o.short && o.test == "":
 		return o, errors.New("-short needs -test")
 	case o.test != "" && (o.shrink || o.Device != "" || len(scenarioArgs(o.Scenario)) > 0):
@@ -200,6 +204,10 @@ func scenarioArgs(s scenario.Scenario) (args []string) {
 	add("-crowd", s.Crowd, 0)
 	add("-in-networks", s.InNetworks, usual.InNetworks)
 	add("-cores", s.Cores, usual.Cores)
+	add("-events", strings.ReplaceAll(s.Events, " ", ""), "")
+	if s.HalfCores {
+		args = append(args, "-half-cores")
+	}
 	return args
 }
 

@@ -57,7 +57,7 @@ func runSeed(ctx context.Context, w *world, o options, live io.Writer) (result, 
 		return first, err
 	}
 	o.profile = ""
-	if o.Device == "" && o.test == "" {
+	if o.Device == "" && o.test == "" && o.Events == "" {
 		o.Device = "dual1"
 	} else {
 		o.Device = ""

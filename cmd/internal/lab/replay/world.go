@@ -131,6 +131,9 @@ func (o *options) testArgs(dir, steps string) ([]string, error) {
 		return append(args, "-test.v", "-test.run", o.test), nil
 	}
 	s, err := json.Marshal(o.Scenario)
+	if o.Events != "" {
+		return append(args, "-test.run", "^TestScale$", "-trial.scenario", string(s)), err
+	}
 	return append(args, "-test.run", "^TestTrial$", "-trial.scenario", string(s), "-trial.steps", steps), err
 }
 
@@ -154,7 +157,7 @@ type output struct {
 }
 
 // ofPackageTesting matches the lines in which package testing sums up. Some have a real duration, so no two runs would print the same.
-var ofPackageTesting = regexp.MustCompile(`^(PASS|FAIL|--- FAIL: TestTrial .*)$`)
+var ofPackageTesting = regexp.MustCompile(`^(PASS|FAIL|--- FAIL: Test(Trial|Scale) .*)$`)
 
 func (o *output) Write(b []byte) (int, error) {
 	o.partial = append(o.partial, b...)

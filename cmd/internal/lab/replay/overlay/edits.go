@@ -7,6 +7,8 @@ var (
 	addedToRuntime string
 	//go:embed maps.go.txt
 	addedToMaps string
+	//go:embed ecdh.go.txt
+	addedToECDH string
 )
 
 // addedToWeak is a list that keeps the targets of all weak pointers alive.
@@ -25,6 +27,7 @@ func added() map[string]string {
 	return map[string]string{
 		"runtime/replay.go":               addedToRuntime,
 		"internal/runtime/maps/replay.go": addedToMaps,
+		"crypto/ecdh/replay.go":           addedToECDH,
 		"weak/replay.go":                  addedToWeak,
 	}
 }
@@ -32,6 +35,7 @@ func added() map[string]string {
 // edits returns the changes to Go's source. They remove each way in which a bubble depends on the machine or on chance.
 func edits() []edit {
 	const hasTurn = "replay.turn.ptr() == getg()"
+	const mapsHeap = "mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_ANON|_MAP_FIXED|_MAP_PRIVATE, -1, 0)"
 	all := []edit{
 		// The order of goroutines. See replay in runtime.go.txt.
 		begin("runtime/synctest.go", "synctestRun", "replayBegin(); defer replayEnd()"),
@@ -63,6 +67,11 @@ func edits() []edit {
 		begin("sync/pool.go", "poolCleanup", "return"),
 		// Some programs start a goroutine for each processor.
 		begin("runtime/debug.go", "NumCPU", "return 2"),
+
+		// These two only save time. A crowd touches its memory at random, so small pages would cost a miss of the TLB each time.
+		replace("runtime/mem_linux.go", mapsHeap, mapsHeap+"; madvise(v, n, _MADV_HUGEPAGE)"),
+		begin("crypto/ecdh/x25519.go", "x25519ScalarMult",
+			"if replayRecall(dst, scalar, point) { return }; defer replayRemember(dst, scalar, point)"),
 	}
 	for _, file := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64"} {
 		all = append(all, replace("internal/runtime/maps/"+file+".go", "typ.Hasher(", "replayHash(typ, "))

@@ -24,6 +24,9 @@ type Scenario struct {
 	InNetworks float64 // the share of the crowd
 	Cores      float64 // of each member
 
+	Events    string // that happen to six and six members and the crowd, in place of the faults; see [Scenario.ChosenEvents]
+	HalfCores bool   // before the events, the members are left with half of the cores that they need
+
 	Device string // the name or address of the device whose story is told. It does not change the run
 }
 
@@ -55,6 +58,9 @@ func (s *Scenario) Check() error {
 		return errors.New("-in-networks is a share, and must be from 0 to 1")
 	case !(s.Cores > 0 && s.Cores <= mostCores):
 		return fmt.Errorf("-cores must be above 0, and at most %d", mostCores)
+	}
+	if s.Events != "" || s.HalfCores {
+		return s.checkEvents()
 	}
 	_, err := s.History()
 	return err

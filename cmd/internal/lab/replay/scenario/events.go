@@ -1,0 +1,56 @@
+package scenario
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The events of a run at scale.
+const (
+	LargestDies = "largest-dies"
+	LeaderDies  = "leader-dies"
+	AliceDies   = "alice-dies"
+	Drain       = "drain"
+	Upgrade     = "upgrade"
+	Join        = "join"
+	Restore     = "restore"
+)
+
+// AllEvents returns the events in their usual order.
+func AllEvents() []string {
+	return []string{LargestDies, LeaderDies, AliceDies, Drain, Upgrade, Join, Restore}
+}
+
+// ChosenEvents returns the events of the scenario, which names them with commas, or as "all" or "none".
+func (s *Scenario) ChosenEvents() []string {
+	switch s.Events {
+	case "all":
+		return AllEvents()
+	case "none":
+		return nil
+	}
+	return strings.Split(strings.ReplaceAll(s.Events, " ", ""), ",")
+}
+
+func (s *Scenario) checkEvents() error {
+	switch {
+	case s.Events == "":
+		return errors.New("-half-cores needs -events")
+	case s.Crowd == 0:
+		return errors.New("-events needs a -crowd")
+	case s.Faults != "" || s.Count != 0 || len(s.Keep) > 0 || s.Device != "" || s.Users != Default().Users:
+		return errors.New("-events excludes -faults, -count, -keep, -users and -device")
+	}
+	chosen := s.ChosenEvents()
+	for i, name := range chosen {
+		if !slices.Contains(AllEvents(), name) {
+			return fmt.Errorf("there is no event %q: choose all, none, or some of %s", name, strings.Join(AllEvents(), ","))
+		}
+		if slices.Contains(chosen[:i], name) {
+			return fmt.Errorf("-events has %s twice", name)
+		}
+	}
+	return nil
+}
