@@ -17,6 +17,8 @@ const (
 	handoffDelay    = 20 * time.Millisecond // how long the first step of an entry waits for more steps
 	handoffsFlying  = 4                     // entries in flight
 	handoffsWaiting = 100_000               // steps
+	// roundTripsFlying entries let a member that is 0.4 s from the leader write the rows of all its probes.
+	roundTripsFlying = 4
 	// reportTimeout is how long an entry may take. After that, the packet path has dropped the intent, and offers its round trips again.
 	reportTimeout = 5 * time.Second
 )
@@ -39,7 +41,9 @@ var _ packetpath.HandoffSink = (*Reporter)(nil)
 
 // NewReporter returns a reporter for a member.
 func NewReporter(l replica.Log, member table.MemberID, epoch func() uint16, logger *slog.Logger) *Reporter {
-	return &Reporter{logger: logger, log: l, member: member, epoch: epoch, wake: make(chan struct{}, 1), rtts: make(chan []fsm.RoundTrip, 1)}
+	return &Reporter{
+		logger: logger, log: l, member: member, epoch: epoch, wake: make(chan struct{}, 1), rtts: make(chan []fsm.RoundTrip, roundTripsFlying),
+	}
 }
 
 // OfferRoundTrips takes rows for one entry.
@@ -77,7 +81,9 @@ func (r *Reporter) take() (all []fsm.Handoff) {
 func (r *Reporter) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { r.runRoundTrips(ctx) })
+	for range roundTripsFlying {
+		wg.Go(func() { r.runRoundTrips(ctx) })
+	}
 	flying := make(chan struct{}, handoffsFlying)
 	for {
 		select {

@@ -154,7 +154,11 @@ func (all workingMembers) memberOf(device *client.Client, root vl1.Address, now 
 	previous := at.Addr().Prev() // see ReplaceEndpoint
 	for _, m := range all {
 		isThere := at.Addr() == m.v4 || previous == m.v4
-		if isThere && at.Port() == clientPort && heard >= max(m.sinceMs, now-heardWithin.Milliseconds()) {
+		if !isThere || at.Port() != clientPort {
+			continue
+		}
+		// A member keeps the path to one socket of a client open, and that need not be the one from which the client sends.
+		if since := max(m.sinceMs, now-heardWithin.Milliseconds()); heard >= since || device.Heard(at) >= since {
 			return m.host
 		}
 	}

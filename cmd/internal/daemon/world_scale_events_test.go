@@ -62,7 +62,7 @@ func (r *scaleRun) dieAndReturn(role, name string, hosts ...*host) {
 }
 
 func (r *scaleRun) drain() {
-	h := r.largest(r.allHosts())
+	h := r.largest(r.hosts)
 	set := func(drains bool) {
 		if _, err := h.w.leader().answers().SetDrain(r.Context(), h.name, drains, admin.DrainOptions{}); err != nil {
 			r.Errorf("set the drain of %s to %t: %v", h.name, drains, err)

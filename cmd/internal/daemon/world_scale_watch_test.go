@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/wait"
@@ -23,7 +24,7 @@ type scaleCensus struct {
 	members  [][2]*host // of each device at Alice and Bob; nil: none that works
 	out      int        // devices that are not served
 	unplaced int        // devices that lack a member at a cluster that runs
-	example  int        // the last of those that are out or lack a member
+	example  int        // a device that is out, or else one that lacks a member
 }
 
 func (r *scaleRun) census() scaleCensus {
@@ -42,10 +43,14 @@ func (r *scaleRun) census() scaleCensus {
 			isPlaced = isPlaced && (c.members[number][i] != nil || !runs[i])
 		}
 		if !isPlaced {
-			c.unplaced, c.example = c.unplaced+1, number
+			c.unplaced++
 		}
-		if !working.serve(device, now) {
-			c.out, c.example = c.out+1, number
+		isOut := !working.serve(device, now)
+		if isOut {
+			c.out++
+		}
+		if isOut || (!isPlaced && c.out == 0) {
+			c.example = number
 		}
 	})
 	return c
@@ -116,7 +121,8 @@ var scaleHeading = fmt.Sprintf(scaleRow,
 // observe runs an action, and prints its row when that is done and all devices have been served for some seconds. The devices of the
 // members that leave are those to move. Without such members, all devices count that lack a member in a cluster.
 func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
-	const calmFor, tellEvery = 5 * time.Second, 20 * time.Second
+	const calmFor = 5 * time.Second
+	tellAfter := 10 * time.Second
 	before, began := r.census(), time.Now()
 	done := make(chan time.Duration, 1)
 	go func() {
@@ -140,7 +146,8 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 		if now.out+staying > 0 || len(done) == 0 {
 			calmSince = time.Now()
 		}
-		if after > censusEvery && after%tellEvery < censusEvery {
+		if after >= tellAfter && now.out+staying > 0 {
+			tellAfter *= 2
 			r.printf("  after %.0f s, %d are out and %d have to move;%s", after.Seconds(), now.out, staying, r.devicesOfMembers())
 			if now.out+now.unplaced > 0 {
 				r.describe(now.example)
@@ -185,7 +192,13 @@ func (r *scaleRun) describe(number int) {
 		id, isAttached := state.Attached(&record, false)
 		s, _ := l.session(home.Address())
 		if isAttached = isAttached && id == l.cluster.ID(); isAttached || len(s.Paths) > 0 {
-			r.printf("    at %s: attached %t, paths %+v, resets %+v", h.name, isAttached, s.Paths, l.root.Resets(home.Address()))
+			r.printf("    at %s, attached: %t", h.name, isAttached)
+		}
+		for _, p := range s.Paths {
+			r.printf("      path from %v, heard %d ms ago, confirmed %t", p.Endpoint, time.Now().UnixMilli()-p.HeardMs, p.Confirmed)
+		}
+		for _, reset := range l.root.Resets(home.Address()) {
+			r.printf("      %s: reset for %s at %s, sent %t", h.name, reset.Reason, reset.At.Format(faults.ClockFormat), reset.Sent)
 		}
 	}
 }

@@ -442,6 +442,16 @@ func (c *Client) Route(a vl1.Address, now int64) (at netip.AddrPort, heard int64
 	return at, 0
 }
 
+// Heard returns when the last datagram came from an endpoint to any socket, in ms since 1970 (0: never).
+func (c *Client) Heard(from netip.AddrPort) (last int64) {
+	for _, p := range c.paths {
+		if p.addr == from {
+			last = max(last, p.lastIn)
+		}
+	}
+	return last
+}
+
 // Upstream returns the root that gets WHOIS, GATHER and relayed packets.
 func (c *Client) Upstream(now int64) vl1.Address {
 	if r := c.upstream(now); r != nil {

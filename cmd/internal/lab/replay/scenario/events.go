@@ -20,7 +20,7 @@ const (
 
 // AllEvents returns the events in their usual order.
 func AllEvents() []string {
-	return []string{LargestDies, LeaderDies, AliceDies, Drain, Upgrade, Join, Restore}
+	return []string{LargestDies, LeaderDies, AliceDies, Upgrade, Drain, Join, Restore}
 }
 
 // ChosenEvents returns the events of the scenario, which names them with commas, or as "all" or "none".
