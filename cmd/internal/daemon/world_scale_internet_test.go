@@ -1,10 +1,13 @@
 package daemon
 
 import (
+	"io"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
 	"sync/atomic"
+	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/cities"
@@ -150,4 +153,44 @@ func passWires(sender, receiver *scaleMember, bytes int, isDatagram bool) (after
 	}
 	queue, isDropped := receiver.in.pass(bytes, isDatagram)
 	return after + queue, isDropped
+}
+
+// 12.5 MB take a second at 100 Mbit/s, and their headers a little more. Datagrams wait behind them, or are dropped.
+func TestLinkOfAMemberHasABandwidth(t *testing.T) {
+	onEarth(t, 1, func(t *testing.T, e *earth) {
+		n := newScaleInternet(e, 0)
+		from, to := netip.MustParseAddrPort("45.0.1.1:1"), netip.MustParseAddrPort("45.0.2.1:1")
+		n.limit(to.Addr(), 100_000_000)
+		listener, err := e.tcp.Host(to.Addr()).Listen(to.Port())
+		if err != nil {
+			t.Fatal(err)
+		}
+		sender, err := e.tcp.Host(from.Addr()).Dial(t.Context(), to.String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		receiver, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() {
+			defer sender.Close()
+			for range 250 {
+				_, _ = sender.Write(make([]byte, 50_000)) // the receiver counts the bytes
+			}
+		}()
+		began := time.Now()
+		synctest.Wait()
+		if f := n.fate(from, to, nil); f.Drop || f.Delay < 100*time.Millisecond {
+			t.Errorf("a datagram behind a full window: %+v", f)
+		}
+		got, err := io.Copy(io.Discard, receiver)
+		if took := time.Since(began); err != nil || got != 12_500_000 || took < time.Second || took > 1100*time.Millisecond {
+			t.Errorf("%d bytes in %v, error %v", got, took, err)
+		}
+		n.segmentQueue(from.Addr(), to.Addr(), 4<<20)
+		if f := n.fate(from, to, nil); !f.Drop {
+			t.Errorf("a datagram at a full queue: %+v", f)
+		}
+	})
 }

@@ -46,6 +46,7 @@ type scaleRun struct {
 	out      io.Writer
 	internet *scaleInternet
 	verdicts *verdictWatch
+	last     scaleCensus
 	crowd    []*homes.Home
 	cores    float64             // of each member
 	started  map[*host]time.Time // the last start that was not an upgrade

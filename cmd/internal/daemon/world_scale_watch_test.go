@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"testing"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
@@ -37,15 +38,19 @@ func (r *scaleRun) census() scaleCensus {
 	}
 	c := scaleCensus{members: make([][2]*host, r.scenario.Crowd)}
 	r.homes.InspectAll(func(number int, device *client.Client, now int64) {
-		isPlaced := true
+		isPlaced, isOut, upstream := true, device.LacksConfiguration(), device.Upstream(now)
 		for i, w := range r.clusters() {
-			c.members[number][i] = working.memberOf(device, w.identity.Address, now)
-			isPlaced = isPlaced && (c.members[number][i] != nil || !runs[i])
+			h := working.memberOf(device, w.identity.Address, now)
+			if h == nil && r.last.members != nil && isBetweenMembers(device, r.last.members[number][i], now) {
+				h = r.last.members[number][i]
+			}
+			c.members[number][i] = h
+			isPlaced = isPlaced && (h != nil || !runs[i])
+			isOut = isOut || (h == nil && upstream == w.identity.Address)
 		}
 		if !isPlaced {
 			c.unplaced++
 		}
-		isOut := !working.serve(device, now)
 		if isOut {
 			c.out++
 		}
@@ -53,7 +58,21 @@ func (r *scaleRun) census() scaleCensus {
 			c.example = number
 		}
 	})
+	r.last = c
 	return c
+}
+
+// isBetweenMembers reports whether a device has just followed a redirect from a member that works to another one. Steering moves some
+// devices at any moment, and these still wait for their first answer.
+func isBetweenMembers(device *client.Client, from *host, now int64) bool {
+	const answerWithinMs = 1_000
+	if from == nil || from.running() == nil {
+		return false
+	}
+	return slices.ContainsFunc(device.Paths(from.w.identity.Address, now), func(p client.PathInfo) bool {
+		isTarget := func(h *host) bool { return h.v4 == p.Endpoint.Addr() && h.running() != nil }
+		return p.Chosen && now-p.Learned < answerWithinMs && slices.ContainsFunc(from.w.hosts, isTarget)
+	})
 }
 
 func (c scaleCensus) devicesOf() map[*host]int {
@@ -90,18 +109,18 @@ type shortfallPoint struct {
 	devices int
 }
 
-func (r *shortfall) note(after time.Duration, devices int) {
-	r.history, r.most = append(r.history, shortfallPoint{after, devices}), max(r.most, devices)
+func (s *shortfall) note(after time.Duration, devices int) {
+	s.history, s.most = append(s.history, shortfallPoint{after, devices}), max(s.most, devices)
 }
 
 // until returns the time from which on at most some percent of the devices have lacked it.
-func (r *shortfall) until(percent int) string {
-	if r.most == 0 {
+func (s *shortfall) until(percent int) string {
+	if s.most == 0 {
 		return "-"
 	}
 	text := "never"
-	for _, p := range slices.Backward(r.history) {
-		if 100*p.devices > percent*r.most {
+	for _, p := range slices.Backward(s.history) {
+		if 100*p.devices > percent*s.most {
 			break
 		}
 		text = fmt.Sprintf("%.0f s", p.after.Seconds())
@@ -109,8 +128,8 @@ func (r *shortfall) until(percent int) string {
 	return text
 }
 
-func (r *shortfall) String() string {
-	return fmt.Sprintf("%7d %6s %6s %6s", r.most, r.until(50), r.until(1), r.until(0))
+func (s *shortfall) String() string {
+	return fmt.Sprintf("%7d %6s %6s %6s", s.most, s.until(50), s.until(1), s.until(0))
 }
 
 const scaleRow = "%-24s | %28s | %28s | %6s | %7s %7s | %s"
@@ -270,4 +289,22 @@ func (v *verdictWatch) take() (all []string) {
 	}
 	clear(v.wrong)
 	return all
+}
+
+func TestShortfall(t *testing.T) {
+	for want, devices := range map[string][]int{
+		"0 - - -":             {0, 0},
+		"200 1 s 2 s 3 s":     {200, 100, 2, 0, 0},
+		"200 3 s 4 s 4 s":     {200, 0, 101, 3, 0}, // a relapse counts
+		"200 2 s 2 s never":   {0, 200, 1},
+		"9 never never never": {9},
+	} {
+		var s shortfall
+		for second, n := range devices {
+			s.note(time.Duration(second)*time.Second, n)
+		}
+		if got := strings.Join(strings.Fields(s.String()), " "); got != want {
+			t.Errorf("%v: %q, want %q", devices, got, want)
+		}
+	}
 }

@@ -32,7 +32,8 @@ func added() map[string]string {
 	}
 }
 
-// edits returns the changes to Go's source. They remove each way in which a bubble depends on the machine or on chance.
+// edits returns the changes to Go's source. They remove each way in which a bubble depends on the machine or on chance, and make a
+// crowd cheaper.
 func edits() []edit {
 	const hasTurn = "replay.turn.ptr() == getg()"
 	const mapsHeap = "mmap(v, n, _PROT_READ|_PROT_WRITE, _MAP_ANON|_MAP_FIXED|_MAP_PRIVATE, -1, 0)"
