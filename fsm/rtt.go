@@ -14,7 +14,7 @@ import (
 // RTTs has the measured round trips between members and networks of peers, set by [RoundTrips]. It is immutable.
 //
 // A row is the measurement of one member for one area. Rows are stored in 4096 shards by a hash of the area, with at most 64 rows
-// each; a new row replaces the oldest. So there are at most 262,144 rows, and a change copies three small arrays.
+// each; a new row replaces an old one. So there are at most 262,144 rows, and a change copies three small arrays.
 type RTTs struct {
 	n   int
 	sum sum // sum over all rows
@@ -24,6 +24,9 @@ type RTTs struct {
 const (
 	rttFan     = 64
 	rttShardOf = 64 // rows in a shard
+
+	// wideRowsLevel is the feature level from which a shard reserves room for wide areas.
+	wideRowsLevel = 7
 )
 
 type rttPage [rttFan]*rttShard
@@ -103,20 +106,39 @@ func rttPlace(a geo.Area) (page, shard int) {
 	return int(h >> 58), int(h >> 52 & (rttFan - 1))
 }
 
-// set changes one row of t. It copies what it changes, because earlier values share it.
-func (t *RTTs) set(a geo.Area, r geo.RTT) {
-	var top [rttFan]*rttPage
-	if t.top != nil {
-		top = *t.top
+// rttEdit changes rows. It copies what it changes, because earlier values share it, but the top and each page only once.
+type rttEdit struct {
+	*RTTs
+	keepsWide bool // see [rttShard.leaving]
+
+	ownsTop  bool
+	ownsPage [rttFan]bool
+}
+
+func (t *rttEdit) ownPage(i int) *rttPage {
+	if !t.ownsTop {
+		t.top, t.ownsTop = copyOrNew(t.top), true
 	}
+	if !t.ownsPage[i] {
+		t.top[i], t.ownsPage[i] = copyOrNew(t.top[i]), true
+	}
+	return t.top[i]
+}
+
+func copyOrNew[T any](of *T) *T {
+	if of == nil {
+		return new(T)
+	}
+	return new(*of)
+}
+
+func (t *rttEdit) set(a geo.Area, r geo.RTT) {
 	i, j := rttPlace(a)
-	var page rttPage
-	if top[i] != nil {
-		page = *top[i]
-	}
+	page := t.ownPage(i)
 	var s rttShard
 	if old := page[j]; old != nil {
-		s = rttShard{slices.Clone(old.areas), slices.Clone(old.rows)}
+		room := len(old.rows) + 1
+		s = rttShard{append(make([]geo.Area, 0, room), old.areas...), append(make([]geo.RTT, 0, room), old.rows...)}
 	}
 	k, found := s.find(a, r.Member)
 	if found {
@@ -128,12 +150,12 @@ func (t *RTTs) set(a geo.Area, r geo.RTT) {
 	}
 	t.sum.plus(hashRTT(a, &r))
 	if len(s.rows) > rttShardOf {
-		k := s.oldest()
+		k := s.leaving(t.keepsWide)
 		t.sum.minus(hashRTT(s.areas[k], &s.rows[k]))
 		s.areas, s.rows = slices.Delete(s.areas, k, k+1), slices.Delete(s.rows, k, k+1)
 		t.n--
 	}
-	page[j], top[i], t.top = &s, &page, &top
+	page[j] = &s
 }
 
 func (s *rttShard) find(a geo.Area, member uint16) (int, bool) {
@@ -143,11 +165,20 @@ func (s *rttShard) find(a geo.Area, member uint16) (int, bool) {
 	return at + k, ok
 }
 
-// oldest returns the oldest row, the first of several.
-func (s *rttShard) oldest() int {
-	k := 0
+// leaving returns the row that a full shard drops: the oldest, the first of several. With keepsWide, half of the shard is reserved for
+// wide areas. Their rows stand in for all others, and a crowd of new devices would otherwise replace them within seconds.
+func (s *rttShard) leaving(keepsWide bool) int {
+	wide := 0
+	for _, a := range s.areas {
+		if a.IsWide() {
+			wide++
+		}
+	}
+	keepsWide = keepsWide && wide <= rttShardOf/2
+	k := -1
 	for i := range s.rows {
-		if s.rows[i].At < s.rows[k].At {
+		isKept := keepsWide && s.areas[i].IsWide()
+		if !isKept && (k < 0 || s.rows[i].At < s.rows[k].At) {
 			k = i
 		}
 	}
@@ -155,7 +186,7 @@ func (s *rttShard) oldest() int {
 }
 
 func (t RTTs) only(members []Member) RTTs {
-	var next RTTs
+	next := rttEdit{RTTs: &RTTs{}}
 	for a, rows := range t.All() {
 		for _, r := range rows {
 			if _, ok := memberIndex(members, table.MemberID(r.Member)); ok {
@@ -163,7 +194,7 @@ func (t RTTs) only(members []Member) RTTs {
 			}
 		}
 	}
-	return next
+	return *next.RTTs
 }
 
 // rttSize is the size of a row in a snapshot, and in its hash.
@@ -232,8 +263,9 @@ func (c *RoundTrips) apply(f *FSM) error {
 	if m, ok := f.st.Member(c.Member); !ok || m.Status != StatusUp || m.Epoch != c.Epoch {
 		return fmt.Errorf("%w: %d of member %d", ErrEpoch, c.Epoch, c.Member)
 	}
+	edit := rttEdit{RTTs: &f.st.RTTs, keepsWide: f.st.Feature() >= wideRowsLevel}
 	for _, r := range c.Rows {
-		f.st.RTTs.set(r.Area, geo.RTT{Member: uint16(c.Member), N: r.N, Micros: r.Micros, Dev: r.Dev, At: f.st.Seconds()})
+		edit.set(r.Area, geo.RTT{Member: uint16(c.Member), N: r.N, Micros: r.Micros, Dev: r.Dev, At: f.st.Seconds()})
 	}
 	return nil
 }
@@ -253,7 +285,7 @@ func readRTTs(s *State, b []byte) error {
 	if len(b)%rttSize != 0 {
 		return fmt.Errorf("%w: %d bytes are not whole rows", ErrMalformed, len(b))
 	}
-	w := wire{b: b}
+	w, edit := wire{b: b}, rttEdit{RTTs: &s.RTTs}
 	for len(w.b) > 0 {
 		var a geo.Area
 		var r geo.RTT
@@ -266,7 +298,7 @@ func readRTTs(s *State, b []byte) error {
 		if _, known := memberIndex(s.Members, table.MemberID(r.Member)); !known || !a.Valid() || r.N == 0 {
 			return fmt.Errorf("%w: round trip of an unknown member, without a valid area, or without a sample", ErrMalformed)
 		}
-		s.RTTs.set(a, r)
+		edit.set(a, r)
 	}
 	return nil
 }

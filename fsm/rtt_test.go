@@ -150,6 +150,31 @@ func TestShardOfRoundTrips(t *testing.T) {
 	}
 }
 
+// TestCrowdLeavesWideRows writes twice as many rows of single networks as fit. Members of level 6 drop the oldest row, whatever its area.
+func TestCrowdLeavesWideRows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes half a million rows")
+	}
+	for level, isKept := range map[int]bool{6: false, 7: true} {
+		m := newMachine(t)
+		m.must(setLevel(level))
+		_, wide := geo.Areas(netip.MustParseAddr("192.0.2.1"))
+		m.must(&fsm.RoundTrips{Member: 1, Epoch: 1, Rows: []fsm.RoundTrip{{Area: wide, N: 1}}})
+		for from := 0; from < 2*4096*64; from += fsm.MaxRoundTrips {
+			c := &fsm.RoundTrips{Member: 1, Epoch: 1}
+			for n := from; n < from+fsm.MaxRoundTrips; n++ {
+				near, _ := geo.Areas(netip.AddrFrom4([4]byte{byte(64 + n>>16), byte(n >> 8), byte(n), 1}))
+				c.Rows = append(c.Rows, fsm.RoundTrip{Area: near, N: 1})
+			}
+			m.now += 1000
+			m.must(c)
+		}
+		if rows := m.View().State().RTTs.Of(wide); (len(rows) == 1) != isKept {
+			t.Errorf("at level %d, the wide area has the rows %v", level, rows)
+		}
+	}
+}
+
 func BenchmarkRTTsOf(b *testing.B) {
 	m := newMachine(b)
 	for from := 0; from < 60_000; from += 1000 {

@@ -176,11 +176,12 @@ func (s *State) limitDates() {
 		limit(&r.Since)
 		s.Access.sum.plus(hashWire(r.wire))
 	})
-	for area, rows := range s.RTTs.All() {
+	before, edit := s.RTTs, rttEdit{RTTs: &s.RTTs}
+	for area, rows := range before.All() {
 		for _, r := range rows {
 			if r.At > s.Seconds() {
 				r.At = s.Seconds()
-				s.RTTs.set(area, r)
+				edit.set(area, r)
 			}
 		}
 	}

@@ -42,6 +42,9 @@ func Areas(a netip.Addr) (near, wide Area) {
 	return 0, 0
 }
 
+// IsWide reports whether a is a /16 or a /32.
+func (a Area) IsWide() bool { return uint8(a) == areaWide4 || uint8(a) == areaWide6 }
+
 // Valid reports whether [Areas] could have returned a.
 func (a Area) Valid() bool {
 	p := a.Prefix()

@@ -17,8 +17,8 @@ import (
 // shares follow the weights of the members, and the last report of the one that fails. A failover changes neither.
 
 // successorTakes is the number of peers of a failed member that a member of the usual weight takes in any case. That is about ten seconds
-// of work for two cores.
-const successorTakes = 50_000
+// of work for two cores. Only a replay changes it.
+var successorTakes = 50_000
 
 // usualMembers is the number of members up to which the choice of a successor allocates nothing.
 const usualMembers = 16
@@ -82,7 +82,7 @@ func chooseSuccessor(candidates []candidate, stranded int, lot float64) table.Me
 	for _, c := range candidates {
 		weights += c.weight
 	}
-	shareOfUsual := max(1/weights, successorTakes/float64(max(1, stranded)))
+	shareOfUsual := max(1/weights, float64(successorTakes)/float64(max(1, stranded)))
 	for i, c := range candidates {
 		if lot -= c.weight * shareOfUsual; lot < 0 || i == len(candidates)-1 {
 			return c.id

@@ -36,8 +36,6 @@ const (
 	standbyFor       = 100_000 // ms for which a standby lasts after a message, or after it has last been the successor in the log
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
 
-	// smallMember is the number of sessions up to which a member keeps all standbys. They also help if both clusters fail at once.
-	smallMember = 10_000
 	// relaysElsewhereAfter is the time, in ms, without a keepalive after which a client counts as relaying through another root.
 	relaysElsewhereAfter = 60_000
 
@@ -110,12 +108,16 @@ func (w *worker) askStandby(s *session, b *rttBook) {
 	}
 }
 
+// smallMember is the number of sessions up to which a member keeps all standbys. They also help if both clusters fail at once. Only a
+// replay changes it.
+var smallMember = 10_000
+
 // otherRootReplacesStandby reports whether a peer needs no standby in this cluster. A growing member gives up its standbys gradually.
 func (w *worker) otherRootReplacesStandby(s *session) bool {
 	if !w.around.viaKeepsOpen || s.reach.SinceKeepalive(w.now) < relaysElsewhereAfter || s.marks.has(markKeepsStandby) {
 		return false
 	}
-	return lotOf(s.id.Address, 0)*float64(w.root.sessions.len()) >= smallMember && w.root.view.State().Feature() >= readyStandbyLevel
+	return lotOf(s.id.Address, 0)*float64(w.root.sessions.len()) >= float64(smallMember) && w.root.view.State().Feature() >= readyStandbyLevel
 }
 
 // dismissStandby ends the standby of a peer, if one is ready.

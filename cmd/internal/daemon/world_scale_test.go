@@ -17,19 +17,23 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/replay/scenario"
 )
 
+// scalePace is nil unless the tests were built for a replay.
+var scalePace func(share float64)
+
 // TestScale runs six and six members and a crowd through the events of a scenario, and prints a row for each. It fails if a device is not
 // served in the end, or a member that works is declared down. docs/internals/scale.md describes it.
 func TestScale(t *testing.T) {
-	if *trialScenario == "" {
+	if *trialScenario == "" || scalePace == nil {
 		t.Skip("make scale runs it")
 	}
 	var s scenario.Scenario
 	if err := json.Unmarshal([]byte(*trialScenario), &s); err != nil {
 		t.Fatal(err)
 	}
-	r := &scaleRun{scenario: s, out: os.Stdout, cores: s.Cores, started: map[*host]time.Time{}}
+	r := &scaleRun{scenario: s, out: os.Stdout, started: map[*host]time.Time{}}
 	withTwoRoots(t, s.Seed, r.connect, func(fleet *twoRoots) {
 		r.twoRoots = fleet
+		r.setCores(s.Cores)
 		r.startMembers()
 		r.startCrowd()
 		for _, name := range s.ChosenEvents() {
@@ -70,6 +74,20 @@ func (r *scaleRun) configure(h *host, cfg *Config) {
 	r.internet.addMember(h)
 }
 
+// setCores resizes all members. A part of a core stands for a whole one with a larger crowd, so the rates of the jobs and the receive
+// buffers shrink with it. Otherwise a full buffer would hold the work of many seconds.
+func (r *scaleRun) setCores(count float64) {
+	const leastBuffer = 256 << 10 // two batches of a reader
+	r.cores = count
+	for _, h := range r.allHosts() {
+		h.cores.Resize(count)
+	}
+	if count < 1 {
+		scalePace(count)
+		r.udp.LimitBuffers(max(leastBuffer, int(count*float64(DefaultConfig().UDP.ReceiveBuffer))))
+	}
+}
+
 func (r *scaleRun) clusters() [2]*world { return [2]*world{r.world, r.bob} }
 
 func (r *scaleRun) allHosts() []*host { return slices.Concat(r.hosts, r.bob.hosts) }
@@ -79,7 +97,7 @@ func (r *scaleRun) startMembers() {
 		w.initial, w.hidesLogs = w.name[:1], true
 	}
 	r.settleIn(r.cities.Of(faults.Alice), r.cities.Of(faults.Bob))
-	r.verdicts = watchVerdicts(r.world)
+	r.verdicts = watchVerdicts(r.world, r.printf)
 	for _, h := range r.allHosts() {
 		r.verdicts.add(h)
 	}
@@ -119,11 +137,8 @@ func (r *scaleRun) startCrowd() {
 		float64(datagrams-withoutDevices)/float64(len(r.crowd)), busiest)
 	r.printf("devices:%s", r.devicesOfMembers())
 	if r.scenario.HalfCores {
-		r.cores = busiest // docs/scaling.md asks for twice as many
+		r.setCores(busiest) // docs/scaling.md asks for twice as many
 		r.printf("from now on, each member has %.4f cores", r.cores)
-		for _, h := range r.allHosts() {
-			h.cores.Resize(r.cores)
-		}
 	}
 }
 

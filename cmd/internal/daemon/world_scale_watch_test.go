@@ -224,6 +224,8 @@ func (r *scaleRun) describe(number int) {
 
 // verdictWatch finds members that run, but are declared down or end their epochs.
 type verdictWatch struct {
+	printf func(format string, args ...any)
+
 	mu     sync.Mutex // guards the rest
 	hosts  []*host
 	epochs map[*host]watchedEpoch
@@ -238,8 +240,8 @@ type watchedEpoch struct {
 }
 
 // watchVerdicts watches until the world ends.
-func watchVerdicts(w *world) *verdictWatch {
-	v := &verdictWatch{epochs: map[*host]watchedEpoch{}, wrong: map[string]int{}}
+func watchVerdicts(w *world, printf func(string, ...any)) *verdictWatch {
+	v := &verdictWatch{printf: printf, epochs: map[*host]watchedEpoch{}, wrong: map[string]int{}}
 	ctx, cancel := context.WithCancel(w.Context())
 	w.closers = append(w.closers, cancel)
 	w.ending.Go(func() {
@@ -272,11 +274,22 @@ func (v *verdictWatch) look() {
 		}
 		switch {
 		case now.isDown && !was.isDown:
-			v.wrong[h.name+" was declared down"]++
+			v.note(h, "was declared down")
 		case was.process == l && was.epoch != now.epoch:
-			v.wrong[h.name+" ended its epoch"]++
+			v.note(h, "ended its epoch")
 		}
 		v.epochs[h] = now
+	}
+}
+
+// note counts a wrong verdict, and prints the last lines of the member's log. The caller holds the lock.
+func (v *verdictWatch) note(h *host, what string) {
+	const shown = 4
+	v.wrong[h.name+" "+what]++
+	v.printf("  %s %s", h.name, what)
+	lines := strings.Split(strings.TrimSpace(h.logs.String()), "\n")
+	for _, line := range lines[max(0, len(lines)-shown):] {
+		v.printf("    %s", line)
 	}
 }
 

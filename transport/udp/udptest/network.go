@@ -45,6 +45,8 @@ type Network struct {
 	port  uint16                     // last port chosen for port 0
 	began time.Time                  // see now
 	spare spareDatagrams
+
+	mostBuffer int // bytes; 0: no limit
 }
 
 const (
@@ -76,6 +78,18 @@ func (n *Network) SetSink(f SinkFunc) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sink = f
+}
+
+// LimitBuffers makes the receive buffers of all present and future sockets at most some bytes large.
+func (n *Network) LimitBuffers(bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mostBuffer = bytes
+	for _, socks := range n.socks {
+		for _, s := range socks {
+			s.limitBuffer(bytes)
+		}
+	}
 }
 
 // Inject sends a datagram from an address that needs no socket.
@@ -143,6 +157,7 @@ func (n *Network) Listen(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 	if o.RecvBuffer > 0 {
 		s.limit = max(1, o.RecvBuffer/memDatagram)
 	}
+	s.limitBuffer(n.mostBuffer)
 	n.socks[addr] = append(n.socks[addr], s)
 	return s.open(), nil
 }

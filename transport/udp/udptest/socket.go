@@ -33,6 +33,13 @@ func (s *socket) open() *memConn {
 	return &memConn{socket: s, done: make(chan struct{})}
 }
 
+// limitBuffer does nothing for 0 bytes. The network is locked.
+func (s *socket) limitBuffer(bytes int) {
+	if bytes > 0 && s.stats.RecvBuffer > bytes {
+		s.stats.RecvBuffer, s.limit = bytes, max(1, bytes/memDatagram)
+	}
+}
+
 // push sends a datagram on its way to the socket. The network is locked.
 func (s *socket) push(d *datagram, delay time.Duration) {
 	now := s.net.now()

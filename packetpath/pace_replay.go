@@ -1,0 +1,14 @@
+//go:build replay
+
+package packetpath
+
+import "github.com/rootd/rootd/packetpath/internal/pace"
+
+var unscaledSuccessorTakes, unscaledSmallMember = successorTakes, smallMember
+
+// ScalePace multiplies the rates of the jobs of all members by a share, and the numbers of peers from which a member counts as large.
+// It exists only in the builds of make replay.
+func ScalePace(share float64) {
+	pace.Scale(share)
+	successorTakes, smallMember = int(share*float64(unscaledSuccessorTakes)), int(share*float64(unscaledSmallMember))
+}
