@@ -108,7 +108,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 	}
 }
 
-// runRoundTrips proposes one entry at a time.
+// runRoundTrips proposes one entry after the other.
 func (r *Reporter) runRoundTrips(ctx context.Context) {
 	for {
 		select {

@@ -42,8 +42,8 @@ func TestScale(t *testing.T) {
 	})
 }
 
-// scaleRun is Alice and Bob in the cities in which ZeroTier ran them, with a crowd in all cities of the table. The goroutine of the test
-// owns it.
+// scaleRun is Alice and Bob in the cities in which ZeroTier ran them, with a crowd in all cities of the table. It needs no lock, because
+// the goroutines of a replay take turns.
 type scaleRun struct {
 	*twoRoots
 	scenario scenario.Scenario
