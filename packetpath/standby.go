@@ -117,7 +117,8 @@ func (w *worker) otherRootReplacesStandby(s *session) bool {
 	if !w.around.viaKeepsOpen || s.reach.SinceKeepalive(w.now) < relaysElsewhereAfter || s.marks.has(markKeepsStandby) {
 		return false
 	}
-	return lotOf(s.id.Address, 0)*float64(w.root.sessions.len()) >= float64(smallMember) && w.root.view.State().Feature() >= readyStandbyLevel
+	isBeyondSmall := lotOf(s.id.Address, 0)*float64(w.root.sessions.len()) >= float64(smallMember)
+	return isBeyondSmall && w.root.view.State().Feature() >= readyStandbyLevel
 }
 
 // dismissStandby ends the standby of a peer, if one is ready.

@@ -42,7 +42,8 @@ var _ packetpath.HandoffSink = (*Reporter)(nil)
 // NewReporter returns a reporter for a member.
 func NewReporter(l replica.Log, member table.MemberID, epoch func() uint16, logger *slog.Logger) *Reporter {
 	return &Reporter{
-		logger: logger, log: l, member: member, epoch: epoch, wake: make(chan struct{}, 1), rtts: make(chan []fsm.RoundTrip, roundTripsFlying),
+		logger: logger, log: l, member: member, epoch: epoch, wake: make(chan struct{}, 1),
+		rtts: make(chan []fsm.RoundTrip, roundTripsFlying),
 	}
 }
 

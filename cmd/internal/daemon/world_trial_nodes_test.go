@@ -99,7 +99,9 @@ func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity) *node {
 	stored, _ := tr.fleet.leader().cluster.View().State().Networks.Device(tr.fleet.network(0), id.Address)
 	n.ip = stored.Addresses[0]
 	o := homes.HomeOptions{
-		Client: client.Options{Identity: id, Networks: []uint64{uint64(tr.fleet.network(0))}, Private: true, Announces: true, Subscribes: true},
+		Client: client.Options{
+			Identity: id, Networks: []uint64{uint64(tr.fleet.network(0))}, Private: true, Announces: true, Subscribes: true,
+		},
 		Router: tr.fleet.homes.Linux(plan.NAT),
 		Deliver: func(c *client.Client, e *client.Env, from vl1.Address, _ uint8, packet []byte) {
 			tr.deliver(n, c, e, from, packet)

@@ -45,7 +45,8 @@ func TestWrongUsage(t *testing.T) {
 
 func TestCommandRepeatsTheScenario(t *testing.T) {
 	for _, line := range []string{
-		"", "-faults kill,stop -count 9 -keep 2,7 -wait 1m -users 3 -crowd 10 -in-networks 1 -cores 0.5", "-events drain,join -crowd 9 -half-cores",
+		"", "-faults kill,stop -count 9 -keep 2,7 -wait 1m -users 3 -crowd 10 -in-networks 1 -cores 0.5",
+		"-events drain,join -crowd 9 -half-cores",
 	} {
 		want, err := parse(strings.Fields("-seeds 7 "+line), io.Discard)
 		if err != nil {
