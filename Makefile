@@ -157,8 +157,8 @@ replay: ## Deal the lab's faults to whole members in virtual time; a seed repeat
 	@$(GO) build -o bin/ ./cmd/internal/lab/replay
 	@exec bin/replay -go $(GO) -seeds $(or $(SEED),1) $(if $(DEVICE),-device $(DEVICE)) $(ARGS)
 
-.PHONY: scale
-scale: ## Run six and six members and a crowd through deaths, upgrades and a restore, in virtual time [DEVICES=5000] [SEED=1] [ARGS=-half-cores]
+.PHONY: crowd
+crowd: ## Run six and six members and a crowd through deaths, upgrades and a restore, in virtual time [DEVICES=5000] [SEED=1] [ARGS=-half-cores]
 	@$(MAKE) --no-print-directory replay ARGS="-events all -wait 20m -crowd $(or $(DEVICES),5000) $(ARGS)"
 
 .PHONY: damage

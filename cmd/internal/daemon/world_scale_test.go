@@ -21,10 +21,10 @@ import (
 var scalePace func(share float64)
 
 // TestScale runs six and six members and a crowd through the events of a scenario, and prints a row for each. It fails if a device is not
-// served in the end, or a member that works is declared down. docs/internals/scale.md describes it.
+// served in the end, or a member that works is declared down. docs/internals/crowd.md describes it.
 func TestScale(t *testing.T) {
 	if *trialScenario == "" || scalePace == nil {
-		t.Skip("make scale runs it")
+		t.Skip("make crowd runs it")
 	}
 	var s scenario.Scenario
 	if err := json.Unmarshal([]byte(*trialScenario), &s); err != nil {
