@@ -87,12 +87,14 @@ update_closing() {
   if [ -n "$rules" ]; then load "$1" $closing "$rules"; else unload "$1" $closing; fi
 }
 
-# The gateway answers for the virtual next hop, so that devices keep it while the cluster is away. On the interface of the network, it would
-# also answer broadcasts, and race with the cluster. A proxy entry needs that interface: refresh adds it when ZeroTier has started.
+# The gateway answers for the virtual next hop, so that devices find it while the cluster is away. On the interface of the network, the
+# address would also be open to them. A proxy entry needs that interface: refresh adds it when ZeroTier has started.
 hold_hops() {
   for hop in $hops; do
     case $hop in
-    *:*) ip -6 neigh replace proxy "$hop" dev "$interface" 2>/dev/null || true ;;
+    *:*) # the kernel drops a unicast solicitation for an address to which it has no route
+      { ip -6 neigh replace proxy "$hop" dev "$interface" && ip -6 route replace "$hop" dev "$interface"; } 2>/dev/null || true
+      ;;
     *) ip addr replace "$hop/32" dev lo scope host || return ;;
     esac
   done
@@ -101,11 +103,26 @@ hold_hops() {
 release_hops() {
   for hop in $hops; do
     case $hop in
-    *:*) ip -6 neigh del proxy "$hop" dev "$interface" ;;
+    *:*)
+      ip -6 neigh del proxy "$hop" dev "$interface"
+      ip -6 route del "$hop" dev "$interface"
+      ;;
     *) ip addr del "$hop/32" dev lo ;;
     esac
   done
 } 2>/dev/null
+
+# After a switch, a device may still send to the MAC of its former gateway, and its client redirects these frames. The client here has
+# applied the rules of the network to them. The gateway also works without this, so a failure is only reported by check.
+take_redirects() {
+  nft -f - <<END_OF_TABLE
+table netdev $chain; delete table netdev $chain
+table netdev $chain { chain arrive { type filter hook ingress device "$interface" priority 0; meta pkttype other meta pkttype set host; }; }
+END_OF_TABLE
+} 2>/dev/null
+
+# Most kernels take the chain away from an interface that ZeroTier has removed, and do not give it to the next one.
+takes_redirects() { nft list chain netdev "$chain" arrive 2>/dev/null | grep -q "\"$interface\""; }
 
 # inputs prints what the rules depend on, and outputs what apply has set up. They start few programs, because they run every few seconds.
 inputs() {
@@ -121,6 +138,7 @@ outputs() {
     xt "$version" -S FORWARD
     if [ "$version" = 4 ]; then ip -o -4 addr show dev lo; else ip -6 neigh show proxy; fi
   done
+  takes_redirects || echo 'no redirects'
 } 2>/dev/null
 
 apply() {
@@ -131,6 +149,7 @@ apply() {
       fail 'the firewall has refused the rules.'
   done
   hold_hops || fail 'cannot add the address of the next hop.'
+  take_redirects
   printf '%s\n' "$used_inputs" "$(outputs)" >"$applied"
 }
 
@@ -178,6 +197,7 @@ release_forwarding() {
 stop() {
   rm -f "$applied"
   release_hops
+  nft delete table netdev "$chain" 2>/dev/null
   for version in $versions; do
     delete_chain "$version" filter FORWARD "$chain"
     release_forwarding "$version"
@@ -218,6 +238,8 @@ check() {
   done
   ! grep -qsv '^0$' $settings/ipv4/conf/all/arp_ignore "$settings/ipv4/conf/$interface/arp_ignore" ||
     echo 'arp_ignore is not 0, so this gateway cannot answer for the next hop. Devices will lose it while the cluster is away.'
+  takes_redirects ||
+    echo 'This gateway takes no redirected frames, so some systems may need minutes to switch to it. It needs nft, and its family netdev.'
   accepting='^table ip6\{0,1\} filter '
   xt 4 -S FORWARD >/dev/null 2>&1 || accepting='^$'
   nft list chains 2>/dev/null | sed -n '/^table /h; /hook forward.*policy drop/{x;p;x;}' | grep -v "$accepting" | sort -u |

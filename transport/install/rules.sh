@@ -58,6 +58,7 @@ destination_rules() {
     printf 'arrive %s\n' 'own=broadcast pass' 'to=224.0.0.0/4 pass' 'type=broadcast drop' 'to=169.254.0.0/16 drop'
   else
     printf 'arrive %s\n' 'to=fe80::/10 pass' 'to=ff00::/8 pass' 'type=anycast drop'
+    for hop in $(of_version 6 $hops); do echo "arrive to=$hop pass"; done # the kernel answers solicitations, and forwards nothing to it
   fi
   for range in $(of_version "$1" $lans); do
     case $range in
