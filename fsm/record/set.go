@@ -21,8 +21,11 @@ const (
 // Gateways is the collection with the health of the gateways of networks.
 const Gateways = "gateways"
 
-// HopUsers is the collection with the devices whose routes lead to virtual next hops.
+// HopUsers is the collection with the routes through gateways that each device may hold.
 const HopUsers = "hop-users"
+
+// MaxHopUsers is the limit of [HopUsers] in one network: the number of devices that a member remembers.
+const MaxHopUsers = 2_000_000
 
 // The collections that say when devices were last seen. Package lastseen defines their values.
 const (

@@ -169,7 +169,7 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 	to.time = c.issue(seen, to.record, held)
 	to.checks = c.probes.flowsOf(n.ID, to.id.Address)
 	if c.frames != nil {
-		to.hops = hopConfigOf(n.Network, to.state.Feature(), to.id.Address, c.self.Address)
+		to.hops = hopConfigOf(n.Network, to.state.Feature(), to, c.self.Address)
 	}
 	if old := seen.usable(n, to); old != nil && last {
 		s := &cachingSigner{signer: signer, now: to.time, old: old.signatures}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/packetpath/internal/why"
 	"github.com/rootd/rootd/transport/vl1"
@@ -22,6 +23,8 @@ type recipient struct {
 	checks []*why.Flow // that test it at the moment
 	routes *routeState // nil or [noGateways]: those of the network
 	hops   hopConfig
+
+	bindings []gateway.Binding // that its rules must have; they need routes
 
 	time       int64 // ms, of the configuration
 	membership membershipTimes
@@ -71,7 +74,11 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
 	} else {
-		c.Rules, _ = withChecks(to.hops.withRules(c.Rules), d.Address, to.checks)
+		first := to.hops.rulesBefore(c.Rules)
+		if to.hops.takesRedirects && len(first) > 0 { // these limit what it takes
+			c.Specialists = asBridge(c.Specialists, d.Address)
+		}
+		c.Rules, _ = withChecks(first, c.Rules, d.Address, to.checks)
 		tags, capabilities := credentials(n.Network, d, &issue, signer)
 		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}

@@ -14,8 +14,9 @@
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
 //	shutout.go       lists the devices whose certificates must be revoked
 //	revoke.go        sends and repeats revocations; revoke_order.go decides which go first
-//	reroute.go       makes a running device take another gateway for a route; route_history.go is for one whose routes are unknown
-//	next_hops.go     gives a device virtual next hops; hop_users.go logs which devices have them, hop_config.go adds what they need
+//	reroute.go       makes a running device take another gateway for a route; hop_users.go logs which routes it may hold
+//	next_hops.go     gives a device virtual next hops; lasting_routes.go keeps them in place, route_history.go below feature level 7
+//	hop_config.go    what next hops add to a configuration; hop_redirects.go has the rules that bind them to gateways
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       a device that asks this member; device_table.go holds them, presence.go collects those of all members
@@ -274,6 +275,8 @@ func (w *worker) answer(
 		earlier, _ := w.earlierRoutes(to.state, key, plan.direct)
 		return earlier
 	})
+	to.bindings = plan.bindings
+	seen.bindings.answered(digestOfBindings(plan.bindings))
 	update := to.routes.updateID(rand.Uint32() | 1)
 	to.space = w.space
 	config := w.configure(n, to, seen, q.Time, signer)

@@ -26,11 +26,9 @@ type device struct {
 	from     packedAddr              // its public address
 	answered packedAnswer            // its last request that named a configuration
 
-	asked      atomic.Int64  // ms, in steady time: its last request, or answer to a call
-	issued     atomic.Int64  // time of its last certificates, ms
-	in         atomic.Bool   // it was authorized when it asked
-	removal    atomic.Uint32 // a [gateway.Removal]
-	hopSupport atomic.Uint32 // a [hopSupport]
+	asked  atomic.Int64 // ms, in steady time: its last request, or answer to a call
+	issued atomic.Int64 // time of its last certificates, ms
+	in     atomic.Bool  // it was authorized when it asked
 
 	calls      atomic.Int32 // of the roll call, without an answer
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
@@ -41,6 +39,7 @@ type device struct {
 
 	unknownSince atomic.Int64  // ms, in steady time: since when this member has had it without knowing its routes; 0: not noted
 	confirmed    atomic.Uint64 // serial of the last push that it has confirmed: see [deliveries]
+	bindings     heldBindings
 }
 
 // software is what a device runs. Devices with the same one share it. A zero field is unknown.
@@ -50,6 +49,9 @@ type software struct {
 	plain     bool // it has no rules engine
 	isAndroid bool
 	anySystem bool // its client is too old to name its system
+
+	removal    gateway.Removal
+	hopSupport hopSupport
 }
 
 func packVersion(major, minor, patch uint16) uint64 {
@@ -89,6 +91,7 @@ func (d *device) noteRequest(q *packetpath.NetworkRequest) {
 	if len(q.System) <= maxSystem && !strings.ContainsFunc(q.System, isOdd) { // the device can send any text
 		next.system = q.System
 	}
+	next.removal, next.hopSupport = gateway.RemovalOn(q.System), hopSupportOf(q.System)
 	next.isAndroid = strings.HasPrefix(q.System, "android/")
 	next.anySystem = q.System == "" && q.Major == 1 && next.version <= packVersion(1, 14, 0)
 
@@ -147,8 +150,6 @@ func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d.noteRequest(q)
 	d.asked.Store(now)
 	d.calls.Store(0)
-	d.removal.Store(uint32(gateway.RemovalOn(q.System)))
-	d.hopSupport.Store(uint32(hopSupportOf(q.System)))
 	return d
 }
 

@@ -17,8 +17,9 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Only a request shows the system of a device. A member that has just started, or has just taken the device, must still know that its
-// routes lead to next hops. Otherwise it would replace them at a switch. So the log has a record of each device that follows next hops.
+// A member that has just started, or has just taken a device, must know which routes the device may hold. Otherwise it would replace them
+// to be safe. So the log has a record of each device in a network with gateways. Below [gateway.RedirectLevel], it has only the devices
+// that follow next hops, and so also shows their system.
 
 // hopSupport is what a member knows of the system of a device.
 type hopSupport uint32
@@ -46,7 +47,7 @@ type hopUser struct {
 // heldRoute is a route that a device may hold.
 type heldRoute struct {
 	Target netip.Prefix `json:"target"`
-	// Hop is invalid for a direct route. The log need not follow the switches of those.
+	// Hop is the via of the route. Below [gateway.RedirectLevel] it is invalid for a direct route, whose switches the log need not follow.
 	Hop netip.Addr `json:"hop,omitzero"`
 }
 
@@ -74,7 +75,7 @@ func loggedHopUser(state *fsm.State, k deviceKey) *hopUser {
 
 // userAfter returns what the log should have of a device that was sent routes; nil: no record.
 func (p *routePlan) userAfter(sent *routeState) *hopUser {
-	if len(p.hops) == 0 || sent.unknown && p.logged == nil {
+	if (len(p.hops) == 0 && !p.isLasting) || (sent.unknown && p.logged == nil) {
 		return nil
 	}
 	var held []heldRoute
@@ -83,7 +84,7 @@ func (p *routePlan) userAfter(sent *routeState) *hopUser {
 	}
 	for _, r := range slices.Concat(sent.routes, sent.earlier) {
 		switch {
-		case r.Flags == gateway.FlagNextHop:
+		case r.Flags == gateway.FlagNextHop, p.isLasting && gateway.HasGateway(r):
 			held = append(held, heldRoute{r.Target, r.Via})
 		case gateway.HasGateway(r):
 			held = append(held, heldRoute{Target: r.Target})
@@ -125,7 +126,7 @@ func (c *Controller) logHopUsers(ctx context.Context) {
 				r := <-c.hopUsers
 				latest[r.Key] = r
 			}
-			changes = slices.Collect(maps.Values(latest))
+			changes = withinLimit(c.view.State().Records, slices.Collect(maps.Values(latest)), record.MaxHopUsers)
 		case <-clean.C:
 			if c.cluster.IsLeader() {
 				changes = forgottenHopUsers(c.view.State())
@@ -138,6 +139,18 @@ func (c *Controller) logHopUsers(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// withinLimit leaves out the new records for which their network has no room.
+func withinLimit(records *record.Set, changes []record.Record, limit int) []record.Record {
+	added := map[vl2.NetworkID]int{}
+	return slices.DeleteFunc(changes, func(r record.Record) bool {
+		if r.Value == "" || records.Get(r.Collection, r.Key) != nil {
+			return false
+		}
+		added[r.Network]++
+		return records.Count(r.Collection, r.Network)+added[r.Network] > limit
+	})
 }
 
 // forgottenHopUsers returns the deletions of the records whose devices are gone.

@@ -148,7 +148,7 @@ func (t *lanTable) mayBeIn(device vl1.Address, where gateway.Site, target netip.
 // removalOf returns how a device removes routes.
 func (c *Controller) removalOf(k gateway.Key) gateway.Removal {
 	if seen := c.devices.find(deviceKey{k.Network, k.Device}); seen != nil {
-		return gateway.Removal(seen.removal.Load())
+		return seen.software().removal
 	}
 	return gateway.RemovalUnknown
 }
@@ -157,7 +157,7 @@ func (c *Controller) removalOf(k gateway.Key) gateway.Removal {
 // a route as it is while its own LAN may have the same range, wherever that is: see [gateway.RemovalByRange].
 func (c *Controller) keepOwnSubnets(state *fsm.State, k deviceKey, wanted []vl2.Route) (routes []vl2.Route, needsAddresses bool) {
 	seen := c.devices.find(k)
-	if seen == nil || gateway.Removal(seen.removal.Load()) != gateway.RemovalByRange || state.Feature() < network.RangesLevel {
+	if seen == nil || seen.software().removal != gateway.RemovalByRange || state.Feature() < network.RangesLevel {
 		return wanted, false
 	}
 	var held []vl2.Route

@@ -14,10 +14,11 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// A device whose system is known to follow a virtual next hop gets that in place of the address of its gateway. Its routes then never
-// change: at a switch, package services announces another MAC. A route to the address of a gateway is called direct here.
+// A device gets a virtual next hop in place of the address of its gateway. Its routes then never change: at a switch, it gets other rules,
+// and package services announces another MAC. A route to the address of a gateway is called direct here.
 //
-// Replacing a direct route takes it away for a moment. So a device keeps the direct routes that it holds until their gateway changes.
+// Below [gateway.RedirectLevel] there are no such rules, so only systems that are known to follow an announcement get next hops. Replacing
+// a direct route takes it away for a moment. So there, a device keeps the direct routes that it holds until their gateway changes.
 
 // Frames sends frames of the root to devices. Package services implements it.
 type Frames interface {
@@ -38,7 +39,12 @@ func (c *Controller) Bindings(id vl2.NetworkID, device vl1.Address) []gateway.Bi
 	if !exists || !known || !d.HasAccess(c.date()) {
 		return nil
 	}
-	return c.chooser(state).Bindings(n, reach.At(n.Network, d, c.date()))
+	bindings := c.chooser(state).Bindings(n, reach.At(n.Network, d, c.date()))
+	// In IPv6, the apps for Android would take the MAC of the root from its answer. They get that of the gateway alone.
+	if seen := c.devices.find(deviceKey{id, device}); seen != nil && seen.software().isAndroid {
+		return slices.DeleteFunc(bindings, func(b gateway.Binding) bool { return b.Hop.Is6() })
+	}
+	return bindings
 }
 
 // ProbeAnswered takes the answer to a probe: see [gateway.Monitor.Answered].
@@ -66,6 +72,14 @@ type routePlan struct {
 	logged  *hopUser      // nil: the log has no record of the device
 	// needsSystem is set if the network has next hops, and nothing shows whether the device follows them.
 	needsSystem bool
+
+	// The following are set from [gateway.RedirectLevel] on.
+	isLasting         bool
+	bindings          []gateway.Binding
+	wasJustConfigured bool // by this member
+	hasAsked          bool // this member, which therefore knows its removal
+	removal           gateway.Removal
+	mayBeIn           func(netip.Prefix) bool // whether the device may have an address in a range
 }
 
 // planRoutes returns the plan for a device.
@@ -80,13 +94,30 @@ func (c *Controller) planRoutes(state *fsm.State, n *network.Entry, d *network.D
 		isInSubnet := slices.ContainsFunc(n.Addresses(d), func(own netip.Prefix) bool { return own.Contains(hop.Address) })
 		return hop.Address.Is4() && !isInSubnet
 	})
-	switch support := hopSupport(seen.hopSupport.Load()); {
+	software := seen.software()
+	switch support := software.hopSupport; {
+	case state.Feature() >= gateway.RedirectLevel:
+		plan.hops, plan.isLasting, plan.removal = hops, true, software.removal
+		plan.hasAsked = support != unknownSystem
+		plan.wasJustConfigured = c.steady()-seen.configured.Load() < overtakesWithin
+		plan.mayBeIn = func(target netip.Prefix) bool {
+			return c.lans.mayBeIn(d.Address, gateway.SiteOf(state, d.Address), target)
+		}
+		if len(hops) > 0 {
+			plan.bindings = c.chooser(state).Bindings(n, d)
+		}
 	case support == followsHops, support == unknownSystem && plan.logged != nil:
 		plan.hops = hops
 	case support == unknownSystem:
 		plan.needsSystem = len(hops) > 0
 	}
 	return plan
+}
+
+// removalHarms reports whether the device could lose the route to its own LAN together with a route: see [gateway.RemovalByRange].
+func (p *routePlan) removalHarms(r vl2.Route) bool {
+	mayBeMac := p.removal == gateway.RemovalByRange || (p.removal == gateway.RemovalUnknown && p.isOnsite)
+	return mayBeMac && gateway.MayBeOwnSubnet(r) && p.mayBeIn(r.Target)
 }
 
 func (p *routePlan) hasHop(target netip.Prefix) bool {
@@ -145,6 +176,9 @@ func (p *routePlan) toward(held *routeState) []vl2.Route {
 		for i, r := range direct {
 			direct[i] = held.inPlaceOf(r)
 		}
+	}
+	if p.isLasting {
+		return p.lastingRoutes(direct, held)
 	}
 	return p.withHops(direct, func(r vl2.Route) bool {
 		if isDeadEnd(r) {

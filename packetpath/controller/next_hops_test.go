@@ -131,11 +131,8 @@ func TestHopRulesPassOnlyTheRoot(t *testing.T) {
 	const device, other, root = 7, 8, 9
 	u := newExitUser()
 	u.finalize()
-	additions := hopConfigOf(u.network, network.NextHopLevel, device, root)
-	rules, err := vl2.DecodeRules(additions.withRules(vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})))
-	if err != nil {
-		t.Fatal(err)
-	}
+	additions := hopConfigOf(u.network, network.NextHopLevel, &recipient{id: vl1.Identity{Address: device}}, root)
+	rules := append(additions.rulesBefore(nil), dropFrame)
 	for _, c := range []struct {
 		frame vl2.Frame
 		want  vl2.RuleType
@@ -150,7 +147,7 @@ func TestHopRulesPassOnlyTheRoot(t *testing.T) {
 		}
 	}
 	full := vl2.AppendRules(nil, make([]vl2.Rule, vl2.MaxRules))
-	if !slices.Equal(additions.withRules(full), full) {
+	if len(additions.rulesBefore(full)) > 0 {
 		t.Error("the additions make more rules than a client takes")
 	}
 }

@@ -89,10 +89,10 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	record := reach.At(n.Network, d, now)
 	to := &recipient{id: vl1.Identity{Address: d.Address, Key: d.Key}, record: record, state: state, plain: seen.software().plain}
 	plan := w.planRoutes(state, n, to.record, seen)
-	w.announceHops(ctx, a.deviceKey, &plan) // for most switches, the device needs nothing else
-	held := w.heldRoutes(seen, state, n, to.record, &plan)
+	w.announceHops(ctx, a.deviceKey, &plan)
+	held, bindings := w.heldRoutes(seen, state, n, to.record, &plan), digestOfBindings(plan.bindings)
 	switch {
-	case a.reasons.onlyRoutes() && held.areRight(plan.toward(held.routes)):
+	case a.reasons.onlyRoutes() && held.areRight(plan.toward(held.routes)) && seen.bindings.suffice(bindings):
 		seen.unknownSince.Store(0) // the device may ask another member meanwhile, so a later push must wait in full
 		w.deliveries.end(a)
 		return
@@ -111,7 +111,8 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 		}
 	}
 	w.callBeforePush(seen, a.deviceKey)
-	to.routes = w.rerouter.forPush(seen, held, &plan)
+	to.routes, to.bindings = w.rerouter.forPush(seen, held, &plan), plan.bindings
+	seen.bindings.pushed(bindings, a.update)
 	w.noteHopUser(a.deviceKey, &plan, to.routes)
 	to.space = w.space
 	sent := w.sendConfiguration(a, to.routes, w.configure(n, to, seen, pushed, signer), signer)
@@ -225,6 +226,7 @@ func (w *worker) readConfirmation(c confirmation) {
 	if seen == nil {
 		return
 	}
+	seen.bindings.confirmed(uint32(c.update))
 	if isCurrent {
 		seen.confirmed.Store(serial)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// This file is for the routes that lead to the address of a gateway; next_hops.go has the faster way.
+// This file is for a route whose via changes. A switch of gateways needs that only for a route without a next hop: see next_hops.go.
 //
 // A client knows its routes by their target alone. If a configuration gives a target another gateway, the system keeps the old one for
 // good. So the target must leave the configuration first:
@@ -233,11 +233,30 @@ func (r *rerouter) forAnswer(seen *device, q *vl2.Request, n *network.Network, p
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	others := func() [][]vl2.Route { return plan.forms(append(earlier(), plan.direct)) }
-	held := r.heldBy(q, n, seen.routes.Load(), plan.asLogged(plan.direct), others)
+	var held *routeState
+	if plan.isLasting {
+		held = r.heldOrLogged(q, seen.routes.Load(), plan)
+	} else {
+		others := func() [][]vl2.Route { return plan.forms(append(earlier(), plan.direct)) }
+		held = r.heldBy(q, n, seen.routes.Load(), plan.asLogged(plan.direct), others)
+	}
 	next := held.next(plan.toward(held))
 	seen.routes.Store(next)
 	return next
+}
+
+// heldOrLogged returns the state that a request shows, or else that of the log. It is called with mu held.
+func (r *rerouter) heldOrLogged(q *vl2.Request, last *routeState, plan *routePlan) *routeState {
+	// Another member may have replaced the routes that this one has sent.
+	if last != nil && (last.unknown || (last.digest != uint32(q.Revision>>32) && !plan.wasJustConfigured)) {
+		last = nil
+	}
+	others := func() [][]vl2.Route { return [][]vl2.Route{plan.direct} }
+	logged := plan.loggedRoutes()
+	if held := r.heldBy(q, plan.network, last, plan.toward(logged), others); held != nil && !held.unknown {
+		return held
+	}
+	return logged
 }
 
 // forRefusal notes the routes of a device that is refused. Its client keeps them, and misses every switch until it is let in again.
@@ -262,6 +281,9 @@ func (r *rerouter) forPush(seen *device, held *knowledge, plan *routePlan) *rout
 	if stored := seen.routes.Load(); stored != held.stored { // a request or a confirmation has come meanwhile
 		last = stored
 	}
+	if plan.isLasting && (last == nil || last.unknown) {
+		last = plan.loggedRoutes()
+	}
 	next := last.next(plan.toward(last))
 	seen.routes.Store(next)
 	seen.unknownSince.Store(0)
@@ -276,6 +298,7 @@ func (r *rerouter) forget(seen *device) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	seen.routes.Store(nil)
+	seen.bindings.forget()
 	seen.unknownSince.Store(0)
 }
 

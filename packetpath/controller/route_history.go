@@ -10,6 +10,8 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
+// This file decides for clusters below [gateway.RedirectLevel]. The others need no presumption: see lasting_routes.go.
+//
 // A member that has just started, or has just taken a device, does not know which routes the device holds. Only a request tells that. It
 // must not remove a route to be safe, because the user of an exit node would send to the internet directly. It must not overwrite a stale
 // route either, because the client would keep the old gateway while its requests name the new one. So:
@@ -148,6 +150,9 @@ func (k *knowledge) areRight(wanted []vl2.Route) bool {
 func (c *Controller) heldRoutes(seen *device, state *fsm.State, n *network.Entry, d *network.Device, plan *routePlan) *knowledge {
 	stored, now := seen.routes.Load(), c.steady()
 	hadLastConfigurationHere := now-max(seen.asked.Load(), seen.configured.Load()) < onlineFor
+	if plan.isLasting {
+		return plan.knowledgeOf(seen, hadLastConfigurationHere, now, awaitRequestFor(d, c.date()))
+	}
 	if stored != nil && hadLastConfigurationHere {
 		return &knowledge{routes: stored, stored: stored}
 	}
@@ -161,8 +166,7 @@ func (c *Controller) heldRoutes(seen *device, state *fsm.State, n *network.Entry
 	}
 	seen.unknownSince.CompareAndSwap(0, now)
 	isSettled := !changedEarlier && c.chooser(state).IsSettled(n, c.date()-lowBandwidthAsksWithin)
-	// The others refuse the certificate of a device that was shut out, so to wait for its request would prolong a certain outage.
-	isSettled = isSettled || (d.DeauthorizedAt != 0 && c.date()-d.AuthorizedAt < requestArrivesWithin)
+	isSettled = isSettled || wasJustLetIn(d, c.date())
 	unknownFor := now - seen.unknownSince.Load()
 	k := presume(wanted, earlier, isSettled, unknownFor)
 	k.stored = stored

@@ -146,17 +146,23 @@ func (t *probeTable) flowsOf(id vl2.NetworkID, device vl1.Address) (flows []*why
 	return flows
 }
 
-// withChecks returns the rules of a device with those of checks. If they do not all fit, it returns the plain rules and false.
-func withChecks(encoded []byte, device vl1.Address, flows []*why.Flow) ([]byte, bool) {
-	if len(flows) == 0 {
-		return encoded, true
+// withChecks returns the rules of a device: those of checks, those of next hops, and those of the network. If they do not all fit, it
+// returns them without the checks, and false.
+func withChecks(ofHops []vl2.Rule, ofNetwork []byte, device vl1.Address, flows []*why.Flow) ([]byte, bool) {
+	plain := ofNetwork
+	if len(ofHops) > 0 {
+		plain = append(vl2.AppendRules(nil, ofHops), ofNetwork...)
 	}
-	rules, _ := vl2.DecodeRules(encoded) // the log accepts only valid rules
+	if len(flows) == 0 {
+		return plain, true
+	}
+	rules, _ := vl2.DecodeRules(ofNetwork) // the log accepts only valid rules
 	for _, f := range flows {
 		var fits bool
-		if rules, fits = f.Extend(device, rules); !fits {
-			return encoded, false
+		if rules, fits = f.Extend(device, rules, ofHops...); !fits {
+			return plain, false
 		}
+		ofHops = nil // rules has them now
 	}
 	return vl2.AppendRules(nil, rules), true
 }
@@ -247,7 +253,7 @@ func (c *Controller) probeOf(ctx context.Context, n *network.Entry, d *network.D
 		return p
 	}
 	p := &probe{id: vl1.Identity{Address: d.Address, Key: d.Key}, flow: q.Flow}
-	_, fits := withChecks(reach.Rules(n.Network, d), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
+	_, fits := withChecks(nil, reach.Rules(n.Network, d), d.Address, append(c.probes.flowsOf(n.ID, d.Address), &p.flow))
 	p.tests, p.missed = q.Test && fits, c.deliveries.isOverdue(deviceKey{n.ID, d.Address})
 	p.heard.Store(wait.Millis())
 	start := func() {

@@ -18,7 +18,7 @@ import (
 func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 	d := reach.At(in.entry.Network, in.state.Networks.DeviceOrEmpty(in.entry.ID, device), in.date())
 	given, _ := in.routesOf(in.state, in.entry, d)
-	choices := in.chooser(in.state).Choose(in.entry, d)
+	choices, bindings := in.chooser(in.state).Choose(in.entry, d), in.chooser(in.state).Bindings(in.entry, d)
 	for _, r := range given {
 		if isDeadEnd(r) {
 			continue
@@ -29,6 +29,9 @@ func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 		}
 		if i := slices.IndexFunc(choices, isSource); i >= 0 {
 			route.Gateways = in.gatewaysOf(choices[i].Route)
+		}
+		if i := slices.IndexFunc(bindings, func(b gateway.Binding) bool { return b.Target == r.Target && b.TakesRedirects }); i >= 0 {
+			route.Redirected = bindings[i].Others
 		}
 		all = append(all, route)
 	}

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"net/netip"
@@ -23,7 +24,12 @@ const (
 	CheckPing CheckKind = "ping"
 	// CheckHop asks the gateway for the MAC of a next hop. Devices can use a gateway that does not answer, but only while the cluster runs.
 	CheckHop CheckKind = "hop"
+	// CheckRedirect asks the same in a frame for another MAC. Devices redirect no frames to a gateway that does not answer.
+	CheckRedirect CheckKind = "redirect"
 )
+
+// isAboutSetup reports whether a failure shows what the gateway was not set up for, and not that it has stopped forwarding.
+func (k CheckKind) isAboutSetup() bool { return k == CheckHop || k == CheckRedirect }
 
 // check is one test of one gateway.
 type check struct {
@@ -47,6 +53,11 @@ func (c check) token() uint32 { return crc32.ChecksumIEEE([]byte(c.name())) }
 
 // HopToken returns the token of an answer for the next hop of a range. ARP and neighbour discovery have no field for it.
 func HopToken(target netip.Prefix) uint32 { return check{Kind: CheckHop, Target: target}.token() }
+
+// RedirectToken is [HopToken] for [CheckRedirect].
+func RedirectToken(target netip.Prefix) uint32 {
+	return check{Kind: CheckRedirect, Target: target}.token()
+}
 
 // Probe is one frame of a check.
 type Probe struct {
@@ -91,9 +102,13 @@ func planChecks(state *fsm.State, n *network.Network) map[check]checkPlan {
 	if len(hops) == 0 {
 		return plans
 	}
+	allowsRedirects := AllowsRedirects(n, state.Feature())
 	for a := range n.Gateways() {
 		for _, hop := range HopsServedBy(n, hops, a) {
 			plans[check{Key{n.ID, a}, CheckHop, hop.Target}] = checkPlan{to: []netip.Addr{hop.Address}}
+			if allowsRedirects {
+				plans[check{Key{n.ID, a}, CheckRedirect, hop.Target}] = checkPlan{to: []netip.Addr{cmp.Or(hop.Routable, hop.Address)}}
+			}
 		}
 	}
 	for i := range n.GatewayRoutes {

@@ -177,11 +177,13 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 		var candidates []candidate
 		for rank, a := range r.Gateways() {
 			via := AddressFor(c.Networks, n.Network, a, r.Target)
+			there := c.SiteOf(a)
+			if via.IsValid() || c.Level >= RedirectLevel { // a device in the LAN must not get a dead end
+				choice.IsOnsite = choice.IsOnsite || (r.Target.Bits() > 0 && here.IsBeside(there))
+			}
 			if !via.IsValid() {
 				continue
 			}
-			there := c.SiteOf(a)
-			choice.IsOnsite = choice.IsOnsite || r.Target.Bits() > 0 && here.IsBeside(there)
 			health := c.Health.Get(Key{n.ID, a})
 			candidates = append(candidates, candidate{
 				Health: health, address: a, via: via, isSpare: rank >= len(r.Through), drops: !health.Forwards(r.Target),
@@ -189,10 +191,10 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 			})
 		}
 		switch {
-		case len(candidates) == 0:
-			choice.LeftOut = LeftOutWithoutGateway
 		case choice.IsOnsite && c.needsNoRoute(n.Network, d, here, r):
 			choice.LeftOut = LeftOutInLAN
+		case len(candidates) == 0:
+			choice.LeftOut = LeftOutWithoutGateway
 		default:
 			chosen := best(candidates)
 			choice.Via, choice.Gateway = chosen.via, chosen.address

@@ -117,6 +117,9 @@ func (p *prober) followChecks(state *fsm.State, now time.Time) {
 	if state.Feature() < network.NextHopLevel {
 		p.belowLevel = now
 	}
+	if state.Feature() < RedirectLevel {
+		p.belowRedirects = now
+	}
 	// The addresses of members change without a change of the networks.
 	if p.checksFrom == state.Networks && now.Sub(p.planned) < newCheckGrace {
 		return
@@ -161,7 +164,7 @@ func (r *runningCheck) advance(lastAnswer, now time.Time) (isDue bool) {
 	switch {
 	case !isAnswered && r.missed < missedChecks:
 		pause = recheckEvery
-	case r.Kind == CheckHop:
+	case r.Kind.isAboutSetup():
 		pause = hopCheckEvery
 	}
 	if now.Sub(r.sent) < pause {
@@ -177,6 +180,15 @@ func (r *runningCheck) advance(lastAnswer, now time.Time) (isDue bool) {
 // isSuspected reports whether the members should be asked about the check after its last probe.
 func (r *runningCheck) isSuspected() bool {
 	return r.missed >= missedChecks && (r.missed-missedChecks)%suspectAgainAfter == 0
+}
+
+// graceHasEnded reports whether the gateway has had the time to get the configuration that a check needs.
+func (p *prober) graceHasEnded(r *runningCheck, now time.Time) bool {
+	finalized := p.belowLevel
+	if r.Kind == CheckRedirect {
+		finalized = p.belowRedirects
+	}
+	return now.Sub(r.began) > newCheckGrace && now.Sub(finalized) > finalizationGrace
 }
 
 // runChecks sends the probes of a gateway that are due, and returns the change of its health that this member proposes, if any.
@@ -201,11 +213,11 @@ func (p *prober) runChecks(k Key, g *probed, isAnswering bool, now time.Time, da
 		seen := log.report(now)
 		switch {
 		case !g.health.Failing.Has(r.Kind, r.Target):
-			isConfigured := now.Sub(r.began) > newCheckGrace && now.Sub(p.belowLevel) > finalizationGrace || !log.last.IsZero()
+			isConfigured := !log.last.IsZero() || p.graceHasEnded(r, now)
 			if isDue && isConfigured && r.isSuspected() {
 				m.suspected = append(m.suspected, *r)
 			}
-		case r.Kind == CheckHop && seen.Answered:
+		case r.Kind.isAboutSetup() && seen.Answered:
 		case seen.Steady:
 			hasRecovered = true
 		default:
@@ -263,5 +275,5 @@ func (r *runningCheck) ofPeers() (checks []check) {
 // fails reports whether the reports of the members confirm the suspicion of a check.
 func (r *runningCheck) fails(seen map[check]checkReport) bool {
 	anotherPasses := slices.ContainsFunc(r.ofPeers(), func(c check) bool { return seen[c].Steady })
-	return !seen[r.check].Answered && (anotherPasses || r.Kind == CheckHop)
+	return !seen[r.check].Answered && (anotherPasses || r.Kind.isAboutSetup())
 }

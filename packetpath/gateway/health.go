@@ -102,7 +102,7 @@ func (h Health) afterFailure(now int64) Health {
 
 // afterFailedCheck returns the health of a gateway that has failed a check at a time. It stays in use for its other routes.
 func (h Health) afterFailedCheck(c check, now int64) Health {
-	if c.Kind != CheckHop && h.Since != now { // checks that fail together count as one failure
+	if !c.Kind.isAboutSetup() && h.Since != now { // checks that fail together count as one failure
 		h.Since, h.Failures = now, h.afterFailure(now).Failures
 	}
 	h.Failing = checksOf(append(h.Failing.names(), c.name()))

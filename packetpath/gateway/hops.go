@@ -6,20 +6,35 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
+	"github.com/rootd/rootd/transport/nexthop"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
+// RedirectLevel is the feature level from which all devices get next hops, with rules that bind these to the chosen gateways.
+const RedirectLevel = 7
+
 // Flags of the routes whose via is not the address of a gateway. Clients ignore them.
 const (
 	FlagNextHop uint16 = 1 << 15
-	FlagDeadEnd uint16 = 1 << 14 // it stands for a default route without a gateway
+	FlagDeadEnd uint16 = 1 << 14 // it stands for a route without a usable gateway
 )
 
 // Hop is the virtual next hop of the routes to a range.
 type Hop struct {
 	Target  netip.Prefix
 	Address netip.Addr
+	// Routable is the second address of a next hop in IPv6, from [RedirectLevel] on: see [nexthop.Routable].
+	Routable netip.Addr
+}
+
+// Addresses returns the one or two addresses of a next hop.
+func (h Hop) Addresses() []netip.Addr {
+	if h.Routable.IsValid() {
+		return []netip.Addr{h.Address, h.Routable}
+	}
+	return []netip.Addr{h.Address}
 }
 
 // Hops returns the next hops that the routes of a network use at a feature level.
@@ -29,7 +44,10 @@ func Hops(n *network.Network, level uint16) (hops []Hop) {
 	}
 	for i := range n.GatewayRoutes {
 		target := n.GatewayRoutes[i].Target
-		hop := Hop{target, n.NextHop(target)}
+		hop := Hop{Target: target, Address: n.NextHop(target)}
+		if level >= RedirectLevel && target.Addr().Is6() {
+			hop.Routable = nexthop.Routable(n.ID, target)
+		}
 		isHidden := slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Target == target })
 		if hop.Address.IsValid() && !isHidden && !slices.Contains(hops, hop) {
 			hops = append(hops, hop)
@@ -58,6 +76,9 @@ func AddressesFor(state *fsm.State, id vl2.NetworkID, targets []netip.Prefix) (h
 		if hop := forecast.NextHop(target); hop.IsValid() {
 			hops = append(hops, hop)
 		}
+		if target.Addr().Is6() { // also below [RedirectLevel], so that the gateway needs no second visit
+			hops = append(hops, nexthop.Routable(id, target))
+		}
 		if source, _ := forecast.Prober(target.Addr()); source.IsValid() && !slices.Contains(probers, source) {
 			probers = append(probers, source)
 		}
@@ -65,42 +86,70 @@ func AddressesFor(state *fsm.State, id vl2.NetworkID, targets []netip.Prefix) (h
 	return hops, probers
 }
 
+// GatewaysTo returns the gateways of all routes to a range, ascending.
+func GatewaysTo(n *network.Network, target netip.Prefix) (all []vl1.Address) {
+	for i := range n.GatewayRoutes {
+		if r := &n.GatewayRoutes[i]; r.Target == target {
+			all = append(all, r.Gateways()...)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// AllowsRedirects reports whether the devices of a network may send frames to a gateway that have the MAC of another one. The sender
+// does not apply the rules to such a frame, so these must give the same result at the gateway.
+func AllowsRedirects(n *network.Network, level uint16) bool {
+	return level >= RedirectLevel && reach.ReceiverSuffices(n)
+}
+
 // Binding is the gateway that has a next hop for one device.
 type Binding struct {
 	Hop     netip.Addr
 	Gateway vl1.Address // 0: no gateway can be used
+
+	Target         netip.Prefix
+	Others         []vl1.Address // the other gateways to Target
+	TakesRedirects bool          // Gateway is not known to drop the frames that have the MAC of another one
 }
 
 // Bindings returns the gateways behind the next hops of a device.
 func (c *Chooser) Bindings(n *network.Entry, d *network.Device) (all []Binding) {
-	choices := c.Choose(n, d)
+	choices, allowsRedirects := c.Choose(n, d), AllowsRedirects(n.Network, c.Level)
 	for _, hop := range Hops(n.Network, c.Level) {
-		binding, isBound := Binding{Hop: hop.Address}, false
+		binding, isBound := Binding{Target: hop.Target}, false
 		for _, choice := range choices {
 			if choice.Route.Target == hop.Target && binding.Gateway == 0 {
 				binding.Gateway = choice.Gateway
 				isBound = isBound || choice.Gateway != 0 || choice.LeftOut == LeftOutWithoutGateway
 			}
 		}
-		if isBound {
+		if !isBound {
+			continue
+		}
+		binding.Others = slices.DeleteFunc(GatewaysTo(n.Network, hop.Target), func(a vl1.Address) bool { return a == binding.Gateway })
+		binding.TakesRedirects = allowsRedirects && !c.Health.Get(Key{n.ID, binding.Gateway}).Failing.Has(CheckRedirect, hop.Target)
+		for _, ip := range hop.Addresses() {
+			binding.Hop = ip
 			all = append(all, binding)
 		}
 	}
 	return all
 }
 
-// deadEnds returns the default routes that have no usable gateway. They stay and lead nowhere, because without them the users of an exit
-// node would send to the internet directly.
+// deadEnds returns the routes that have no usable gateway. They stay and lead nowhere, because without them devices would send the packets
+// to their own routers. Below [RedirectLevel], only default routes stay.
 func (c *Chooser) deadEnds(n *network.Entry, d *network.Device, choices []Choice) (routes []vl2.Route) {
 	if c.Level < network.NextHopLevel {
 		return nil
 	}
 	for _, choice := range choices {
 		target := choice.Route.Target
-		isExitNode := slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool {
+		servesIt := slices.ContainsFunc(n.GatewayRoutes, func(r network.GatewayRoute) bool {
 			return r.Target == target && r.HasGateway(d.Address)
 		})
-		if target.Bits() == 0 && choice.LeftOut == LeftOutWithoutGateway && !isExitNode {
+		stays := target.Bits() == 0 || c.Level >= RedirectLevel
+		if stays && choice.LeftOut == LeftOutWithoutGateway && !servesIt {
 			routes = append(routes, DeadEnd(n.Network, d, target))
 		}
 	}

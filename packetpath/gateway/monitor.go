@@ -161,6 +161,8 @@ type prober struct {
 	checksFrom *network.Set // from which the checks of the gateways were made
 	planned    time.Time    // when they were made
 	belowLevel time.Time    // when the feature level was last too low for checks
+
+	belowRedirects time.Time // the same for [CheckRedirect]
 }
 
 // Run probes gateways, and has their health logged, until ctx ends.
@@ -204,9 +206,7 @@ func (p *prober) round(state *fsm.State, now time.Time) (transitions []transitio
 	p.devices.ExpectCertificates() // the answer to a call may arrive at any member
 	hears := sync.OnceValue(func() bool { return p.hearsControls(now) })
 	for k, g := range p.gateways {
-		if h := health.Get(k); h != g.health {
-			g.health, g.changed, g.missed, g.calls, g.revived = h, now, 0, 0, time.Time{}
-		}
+		g.follow(health.Get(k), now)
 		answers := p.echo(k.Device, g, now, leads, hears)
 		p.call(k, g, now, answers)
 		date := p.cluster.View().Clock().Now().UnixMilli()
@@ -227,6 +227,15 @@ func (p *prober) round(state *fsm.State, now time.Time) (transitions []transitio
 		}
 		return m.from.State == Down && m.to.State == Back && p.awaitsOthers(m.Key, now)
 	})
+}
+
+// follow takes the health of a gateway from the log. A gateway that has left the network also fails the checks of its setup, which must
+// not delay that verdict.
+func (g *probed) follow(h Health, now time.Time) {
+	if h.State != g.health.State || h.Since != g.health.Since {
+		g.changed, g.missed, g.calls, g.revived = now, 0, 0, time.Time{}
+	}
+	g.health = h
 }
 
 // awaitsDoubted reports whether a silent gateway should stay up for a moment. If this member hears no device, the other gateways are about

@@ -56,6 +56,7 @@ func effectsOf(before, after *network.Set, c *changedNetwork) []admin.Effect {
 	if existed {
 		list.addLostRoutes(old.Network, n.Network)
 		list.addLostGatewayRoutes(before, old.Network, n.Network)
+		list.addInterruptedRoutes(old, n)
 		list.addLostServers(old.Network, n.Network)
 		list.addMovedServices(old.Network, n.Network)
 		list.addOpening(after, old, n)

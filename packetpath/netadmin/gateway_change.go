@@ -11,8 +11,10 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // findGateway returns the device that a route means by a name, an IP address, or a ZeroTier address or its beginning. If a name fits
@@ -41,25 +43,53 @@ func findGateway(n *network.Network, devices iter.Seq[*network.Device], text str
 	return admin.MatchDevice(similar, text)
 }
 
+// findGateways returns the device that a word of a route names, or else the authorized devices that have it as a tag now. A device that
+// gets the tag later does not become a gateway: it was not set up as one.
+func findGateways(n *network.Network, devices iter.Seq[*network.Device], text string) ([]vl1.Address, error) {
+	a, notFound := findGateway(n, devices, text)
+	if notFound == nil {
+		return []vl1.Address{a}, nil
+	}
+	word, err := reach.Word(n, strings.TrimSpace(text))
+	if err != nil || word.Kind != policy.Tagged {
+		return nil, notFound
+	}
+	var all []vl1.Address
+	for d := range devices {
+		if strings.EqualFold(d.Name, strings.TrimSpace(text)) { // several devices have that name
+			return nil, notFound
+		}
+		if d.Authorized && word.Means(reach.Device(d)) {
+			all = append(all, d.Address)
+		}
+	}
+	if len(all) == 0 {
+		return nil, admin.Refuse("", "no authorized device has the tag "+text, "give it to the gateways first, or name them")
+	}
+	slices.Sort(all)
+	return all, nil
+}
+
 // withGatewayAddresses returns a change whose routes name their gateways by address.
 func withGatewayAddresses(change *admin.Change, n *network.Network, devices iter.Seq[*network.Device]) (*admin.Change, error) {
 	var failure error
-	found := map[string]string{}
+	found := map[string][]string{}
 	resolve := func(routes []admin.GatewayRoute) []admin.GatewayRoute {
 		routes = slices.Clone(routes)
 		for i := range routes {
 			r := routes[i]
-			addressOf := func(name string) string {
+			addressesOf := func(name string) []string {
 				if _, ok := found[name]; !ok && failure == nil { // each search reads all devices
-					a, err := findGateway(n, devices, name)
-					found[name] = a.String()
+					all, err := findGateways(n, devices, name)
+					found[name] = each(all, vl1.Address.String)
 					if err != nil {
 						failure = routeError(&r, err)
 					}
 				}
 				return found[name]
 			}
-			routes[i].Target, routes[i].Through, routes[i].Else = r.Target.Masked(), each(r.Through, addressOf), each(r.Else, addressOf)
+			routes[i].Target = r.Target.Masked()
+			routes[i].Through, routes[i].Else = slices.Concat(each(r.Through, addressesOf)...), slices.Concat(each(r.Else, addressesOf)...)
 		}
 		return routes
 	}

@@ -117,6 +117,35 @@ func (l *effectList) addLostGatewayRoutes(before *network.Set, old, n *network.N
 	}
 }
 
+// addInterruptedRoutes names the routes that get another via. A client takes that only after it has removed the route.
+func (l *effectList) addInterruptedRoutes(old, n *network.Entry) {
+	if old.Authorized == 0 {
+		return
+	}
+	targets := slices.Concat(
+		each(old.Routes, func(r vl2.Route) netip.Prefix { return r.Target }),
+		each(old.GatewayRoutes, func(r network.GatewayRoute) netip.Prefix { return r.Target }),
+	)
+	for i, target := range targets {
+		from, to := viaOf(old.Network, target), viaOf(n.Network, target)
+		if from.IsValid() && to.IsValid() && from != to && !slices.Contains(targets[:i], target) {
+			l.addf("route-interrupted", target,
+				"devices send the packets for %s directly for a few seconds, while their next hop changes from %s to %s", target, from, to)
+		}
+	}
+}
+
+// viaOf returns the address to which devices send the packets for a target. It is invalid if there is none that all of them use.
+func viaOf(n *network.Network, target netip.Prefix) netip.Addr {
+	if i := slices.IndexFunc(n.Routes, func(r vl2.Route) bool { return r.Target == target }); i >= 0 {
+		return n.Routes[i].Via
+	}
+	if !n.HasGatewayRoute(target) {
+		return netip.Addr{}
+	}
+	return n.NextHop(target)
+}
+
 // hasWayTo reports whether a route with a gateway takes an audience to a range.
 func hasWayTo(n *network.Network, target netip.Prefix, audience []string) bool {
 	covers := func(p netip.Prefix) bool {

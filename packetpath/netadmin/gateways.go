@@ -88,11 +88,14 @@ func (svc *Service) describeGateways(state *fsm.State, n *network.Network) (all 
 	for a := range n.Gateways() {
 		h := svc.health.Of(state).Get(gateway.Key{Network: n.ID, Device: a})
 		g := admin.Gateway{Address: a, Name: gatewayName(state.Networks, n, a), State: string(h.State), Since: time.UnixMilli(h.Since).UTC()}
+		failing := func(kind gateway.CheckKind) []netip.Prefix {
+			return rangesOf(n, a, func(target netip.Prefix) bool { return h.Failing.Has(kind, target) })
+		}
 		failures := admin.GatewayFailures{
 			NotForwarding:  rangesOf(n, a, func(target netip.Prefix) bool { return !h.Forwards(target) }),
-			WithoutNextHop: rangesOf(n, a, func(target netip.Prefix) bool { return h.Failing.Has(gateway.CheckHop, target) }),
+			WithoutNextHop: failing(gateway.CheckHop), WithoutRedirects: failing(gateway.CheckRedirect),
 		}
-		if len(failures.NotForwarding)+len(failures.WithoutNextHop) > 0 {
+		if len(failures.NotForwarding)+len(failures.WithoutNextHop)+len(failures.WithoutRedirects) > 0 {
 			g.Failures = &failures
 		}
 		switch {
@@ -162,6 +165,31 @@ func (svc *Service) gatewayProblems() (all []problem.Problem) {
 	if len(dropping) > most {
 		all = append(all, problem.GatewayNotForwarding.Newf("",
 			"more gateways that do not forward: %d; rootctl network show NETWORK lists them", len(dropping)-most))
+	}
+	return append(all, outdatedGateways(gateways, most)...)
+}
+
+// outdatedGateways returns a problem for each of the first gateways that an earlier release or an operator has set up.
+func outdatedGateways(gateways []GatewayOf, most int) (all []problem.Problem) {
+	for _, g := range gateways {
+		var effect string
+		switch {
+		case g.Failures == nil || g.State == admin.GatewayDown || g.State == admin.GatewayOut:
+			continue
+		case len(g.Failures.WithoutNextHop) > 0:
+			effect = "does not answer for its next hop, so devices lose it while no member runs"
+		case len(g.Failures.WithoutRedirects) > 0:
+			effect = "takes no redirected frames, so some systems may need minutes to switch to it"
+		default:
+			continue
+		}
+		all = append(all, problem.GatewayOutdated.Newf(g.Network.ID.String()+"/"+g.Address.String(),
+			"network %s (%s): gateway %s %s: install nftables on it, and run the install command of a new gateway invitation there",
+			g.Network.ID, g.Network.Name, g.Name, effect))
+	}
+	if more := len(all) - most; more > 0 {
+		return append(all[:most], problem.GatewayOutdated.Newf("",
+			"more gateways that lack a part of the setup: %d; rootctl network show NETWORK -o json lists them", more))
 	}
 	return all
 }

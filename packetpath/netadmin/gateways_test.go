@@ -74,6 +74,8 @@ func TestEditGatewayRoutes(t *testing.T) {
 		{"", "10.1.0.0/25 through pi1", both + "; 10.1.0.0/25 through pi1", "overlaps the subnet"},
 		{"", lan + " via 10.1.0.4", lan + " via 10.1.0.4; " + both, "devices ignore route " + both},
 		{"", "10.9.0.0/16 through pi1 for stuff", both + "; 10.9.0.0/16 through pi1 for stuff", "no device or value of a tag is called so"},
+		{"", lan + " through staff", both + " or laptop", ""},
+		{"", "10.9.0.0/16 through pi1 else role=staff", both + "; 10.9.0.0/16 through pi1 else laptop", ""},
 		{"", lan + " through pi3", "!", "no device has the name or address pi3"},
 		{"", "10.9.0.0/16 through pi1 or pi1", "!", "named twice"},
 	} {
@@ -85,6 +87,38 @@ func TestEditGatewayRoutes(t *testing.T) {
 		}
 		if got != e.want || !strings.Contains(said, e.says) || e.says == "" && said != "" {
 			t.Errorf("-%s +%s: got %q with %q; want %q with %q", e.remove, e.add, got, said, e.want, e.says)
+		}
+	}
+}
+
+// TestPreviewOfInterruptedRoutes: a change that makes devices remove a route and add it again says so, and a switch of gateways does not.
+func TestPreviewOfInterruptedRoutes(t *testing.T) {
+	const lan, plain = "192.168.7.0/24", "10.9.0.0/16"
+	for _, e := range []struct {
+		remove, add string
+		interrupted []string
+	}{
+		{"", lan + " through pi2 else pi1", nil},
+		{plain, plain + " via 10.1.0.2", []string{plain}},
+		{plain, plain + " through pi1", []string{plain}},
+		{"10.1.0.0/24", "10.2.0.0/24", []string{lan}},
+	} {
+		c, id := withGateways(t)
+		raise := &fsm.Set{Key: "feature_level", Value: strconv.Itoa(gateway.RedirectLevel)}
+		if _, err := c.log.Change(t.Context(), "finalize", raise); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := editRoutes(t, c, id, "", plain+" via 10.1.0.1"); err != nil {
+			t.Fatal(err)
+		}
+		n, err := editRoutes(t, c, id, e.remove, e.add)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, target := range []string{lan, plain} {
+			if isSaid := strings.Contains(strings.Join(n.Warnings, "\n"), target+" directly"); isSaid != slices.Contains(e.interrupted, target) {
+				t.Errorf("-%s +%s: about %s: %q", e.remove, e.add, target, n.Warnings)
+			}
 		}
 	}
 }

@@ -27,7 +27,7 @@ type GatewayController interface {
 func virtualAddresses(n *network.Network, hops []gateway.Hop) (all []netip.Addr) {
 	for _, hop := range hops {
 		source, link := n.Prober(hop.Address)
-		all = append(all, hop.Address, source, link)
+		all = append(all, hop.Address, hop.Routable, source, link)
 	}
 	all = slices.DeleteFunc(all, func(ip netip.Addr) bool { return !ip.IsValid() })
 	slices.SortFunc(all, netip.Addr.Compare)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/transport/nexthop"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -46,7 +47,11 @@ func (c *worker) sendProbe(p gateway.Probe) {
 	conf := n.conf.Load()
 	if source, _ := conf.Prober(p.To); source.IsValid() {
 		etherType, content := probeFrame(conf.Network, &p, n.mac)
-		c.sendUnfiltered(n, set, d, mac{}, etherType, content)
+		var to mac // zero: that of the gateway
+		if p.Kind == gateway.CheckRedirect {
+			to = n.mac
+		}
+		c.sendUnfiltered(n, set, d, to, etherType, content)
 	}
 }
 
@@ -58,10 +63,14 @@ func probeFrame(n *network.Network, p *gateway.Probe, self mac) (etherType uint1
 		ttl = 1
 	}
 	ping := func(kind byte) []byte { return binary.BigEndian.AppendUint32([]byte{kind, 0, 0, 0}, p.Token) }
+	asksForHop := p.Kind == gateway.CheckHop || p.Kind == gateway.CheckRedirect
 	switch {
-	case p.Kind == gateway.CheckHop && p.To.Is4():
+	case asksForHop && p.To.Is4():
+		if p.Kind == gateway.CheckRedirect { // the answer repeats this address, which tells the two checks apart
+			link = netip.IPv4Unspecified()
+		}
 		return etherARP, slices.Concat([]byte(arpRequest), self[:], link.AsSlice(), make([]byte, len(self)), p.To.AsSlice())
-	case p.Kind == gateway.CheckHop:
+	case asksForHop:
 		const hopLimit, sourceLinkAddress = 255, 1
 		message := slices.Concat([]byte{solicitation, 0, 0, 0, 0, 0, 0, 0}, p.To.AsSlice(), []byte{sourceLinkAddress, 1}, self[:])
 		return etherIPv6, icmpv6Packet(link, p.To, hopLimit, message)
@@ -104,14 +113,14 @@ func decodeProbeAnswer(n *network.Network, etherType uint16, b []byte) (answer p
 		if len(b) < arpSize || b[7] != byte(header.ARPReply) {
 			return answer, false
 		}
-		return answerForHop(n, netip.AddrFrom4([4]byte(b[14:])))
+		return answerForHop(n, netip.AddrFrom4([4]byte(b[14:])), [4]byte(b[24:]) == [4]byte{})
 	}
 	p, ok := decodeICMP(etherType, b)
 	if !ok {
 		return answer, false
 	}
 	if etherType == etherIPv6 && p.message[0] == byte(header.ICMPv6NeighborAdvert) && len(p.message) >= icmpHeader+16 {
-		return answerForHop(n, netip.AddrFrom16([16]byte(p.message[icmpHeader:])))
+		return answerForHop(n, netip.AddrFrom16([16]byte(p.message[icmpHeader:])), false)
 	}
 	if source, _ := n.Prober(p.to); p.to != source {
 		return answer, false
@@ -133,10 +142,15 @@ func decodeProbeAnswer(n *network.Network, etherType uint16, b []byte) (answer p
 }
 
 // answerForHop returns the answer of a gateway that has named its MAC for an address. ok is false if that is no next hop.
-func answerForHop(n *network.Network, ip netip.Addr) (answer probeAnswer, ok bool) {
+func answerForHop(n *network.Network, ip netip.Addr, isToNobody bool) (answer probeAnswer, ok bool) {
 	for i := range n.GatewayRoutes {
-		if target := n.GatewayRoutes[i].Target; n.NextHop(target) == ip {
+		target := n.GatewayRoutes[i].Target
+		isHop := n.NextHop(target) == ip
+		switch {
+		case isHop && !isToNobody:
 			return probeAnswer{token: gateway.HopToken(target)}, true
+		case isHop, ip.Is6() && nexthop.Routable(n.ID, target) == ip:
+			return probeAnswer{token: gateway.RedirectToken(target)}, true
 		}
 	}
 	return answer, false

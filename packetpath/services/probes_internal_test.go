@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/gateway"
+	"github.com/rootd/rootd/transport/nexthop"
 )
 
 const probeToken = 0x01020304
@@ -45,6 +46,11 @@ func probeAnswerCases() (all []probeAnswerCase) {
 			return packet(host, source, ttl, slices.Concat([]byte{timeExceeded, 0, 0, 0, 0, 0, 0, 0}, probe))
 		}
 		held := answerFor(question, mac{}, netip.Addr.IsValid)
+		if host.Is6() {
+			hop = nexthop.Routable(probedNetwork.ID, target)
+		}
+		_, redirected := probeFrame(probedNetwork, &gateway.Probe{Kind: gateway.CheckRedirect, To: hop}, mac{})
+		taken := answerFor(redirected, mac{}, netip.Addr.IsValid)
 		all = append(all, []probeAnswerCase{
 			{"a host answers", etherType, pong(source, 63), probeAnswer{probeToken, true}, true},
 			{"the gateway is the host", etherType, pong(source, 64), probeAnswer{probeToken, false}, true},
@@ -53,6 +59,7 @@ func probeAnswerCases() (all []probeAnswerCase) {
 			{"the TTL ends behind it", etherType, expired(63), probeAnswer{}, false},
 			{"the probe itself", etherType, probe, probeAnswer{}, false},
 			{"it has the next hop", hopType, held, probeAnswer{token: gateway.HopToken(target)}, true},
+			{"it takes redirected frames", hopType, taken, probeAnswer{token: gateway.RedirectToken(target)}, true},
 		}...)
 	}
 	return all

@@ -50,6 +50,8 @@ type GatewayFailures struct {
 	NotForwarding []netip.Prefix `json:"not_forwarding,omitempty"`
 	// WithoutNextHop has the ranges for whose virtual next hop it does not answer. Devices then need the cluster to keep using it.
 	WithoutNextHop []netip.Prefix `json:"without_next_hop,omitempty"`
+	// WithoutRedirects has the ranges for which it drops frames with the MAC of another gateway. Some systems then switch to it late.
+	WithoutRedirects []netip.Prefix `json:"without_redirects,omitempty"`
 }
 
 // States of a [Gateway].

@@ -24,6 +24,18 @@ func Of(id vl2.NetworkID, target netip.Prefix) netip.Addr {
 	return endingIn(linkLocal, Hash(id, target))
 }
 
+// Routable returns the second address of that next hop. Clients on macOS and the BSDs cannot add a route via a link-local address,
+// because they do not name the interface.
+func Routable(id vl2.NetworkID, target netip.Prefix) netip.Addr {
+	return endingIn(routable, Hash(id, target))
+}
+
+// SubnetOf returns the range to which a device needs a route without a gateway, so that it can use a routable next hop.
+func SubnetOf(hop netip.Addr) netip.Prefix {
+	const bits = 120 // narrow, so that the subnets of two networks differ
+	return netip.PrefixFrom(hop, bits).Masked()
+}
+
 // Prober returns the IPv6 address from which members test gateways. link is where a gateway sends the answers.
 func Prober(id vl2.NetworkID) (source, link netip.Addr) {
 	hash := Hash(id, netip.Prefix{})

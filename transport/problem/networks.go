@@ -67,6 +67,11 @@ var (
 		Fix:  "Check its forwarding, its firewall and its connection to the LAN.",
 		Page: "gateways.md#forwarding", Fields: StatusNotices | MembersNotices,
 	})
+	GatewayOutdated = declare(Kind{
+		Code: "gateway-outdated", Severity: Info, Title: "A gateway lacks a part of the setup",
+		Fix:  "Run the install command of a new gateway invitation on it.",
+		Page: "gateways.md#older-gateways", Fields: StatusNotices | MembersNotices,
+	})
 	ServiceTargetDown = declare(Kind{
 		Code: "service-target-down", Severity: Warning, Title: "The target of a service does not answer",
 		Fix:  "Start the server, and let this member reach it.",

@@ -364,11 +364,12 @@ func TestUnknownRoutesStay(t *testing.T) {
 		})
 		time.Sleep(2 * time.Minute)
 		o.wantSwitches("after a restart and a change", 0)
-		u := o.users[1]
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		if !u.routes.isNextHop(u.routes.via[behindGateways]) {
-			o.Errorf("a Linux device has no next hop: %v", u.routes.via)
+		for _, u := range o.users {
+			u.mu.Lock()
+			if !u.routes.isNextHop(u.routes.via[behindGateways]) {
+				o.Errorf("device %d has no next hop: %v", u.n, u.routes.via)
+			}
+			u.mu.Unlock()
 		}
 	})
 }

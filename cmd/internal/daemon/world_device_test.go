@@ -163,6 +163,11 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 		if d.joined != nil {
 			d.joined.routes.hearFrame(p.Payload())
 			d.joined.forward(p.Payload())
+			d.joined.answerARP(p.Payload()[8:])
+		}
+	case vl1.VerbExtFrame: // network 8 | flags 1 | to 6 | from 6
+		if b := p.Payload(); d.joined != nil && len(b) > 21 && b[8] == 0 {
+			d.joined.answerARP(b[21:])
 		}
 	case vl1.VerbNetworkCredentials:
 		if d.joined != nil {

@@ -23,9 +23,10 @@ var behindGateways = netip.MustParsePrefix("192.168.7.0/24")
 
 // kernelRoutes are the routes of a device. As in clients, a target that it has already keeps its gateway.
 type kernelRoutes struct {
-	via  map[netip.Prefix]netip.Addr
-	macs map[netip.Addr]string // of next hops
-	lost int                   // how often the route to behindGateways has gone, or its next hop has got another MAC: once at each switch
+	via   map[netip.Prefix]netip.Addr
+	macs  map[netip.Addr]string      // of next hops
+	bound map[netip.Addr]vl1.Address // the gateways to which the rules bind next hops
+	lost  int                        // how often the route to behindGateways has gone, or its next hop has got another MAC
 }
 
 // hearFrame takes the MAC of a next hop from an announcement.
@@ -64,6 +65,18 @@ func (l *laptop) forward(payload []byte) {
 	l.send(append(l.Packet(vl1.VerbFrame), answer...))
 }
 
+// answerARP answers the root's request for a next hop, as a gateway does. frame begins with its EtherType. The lock of the device is held.
+func (l *laptop) answerARP(frame []byte) {
+	const header, request, reply = "\x08\x06\x00\x01\x08\x00\x06\x04\x00", "\x01", "\x02"
+	arp, isRequest := bytes.CutPrefix(frame, []byte(header+request))
+	if !isRequest {
+		return
+	}
+	asker, hop := arp[:10], arp[16:20]
+	p := binary.BigEndian.AppendUint64(l.Packet(vl1.VerbFrame), uint64(l.in))
+	l.send(append(p, slices.Concat([]byte(header+reply), l.in.MAC(l.id.Address), hop, asker)...))
+}
+
 // isNextHop reports whether a via was announced.
 func (k *kernelRoutes) isNextHop(via netip.Addr) bool { return k.macs[via] != "" }
 
@@ -71,7 +84,9 @@ func (k *kernelRoutes) isNextHop(via netip.Addr) bool { return k.macs[via] != ""
 func (o *office) resolve(u *laptop) map[netip.Prefix]netip.Addr {
 	routes := maps.Clone(u.routes.via)
 	for target, via := range routes {
-		if address, known := o.addresses[u.routes.macs[via]]; known {
+		gateway, isBound := u.routes.bound[via]
+		rulesAgree := !isBound || string(o.id.MAC(gateway)) == u.routes.macs[via]
+		if address, known := o.addresses[u.routes.macs[via]]; known && rulesAgree {
 			routes[target] = address
 		}
 	}
@@ -99,10 +114,27 @@ func (k *kernelRoutes) configure(config vl2.Dictionary) {
 	if k.via[behindGateways].IsValid() && !next[behindGateways].IsValid() {
 		k.lost++
 	}
-	k.via = next
+	k.via, k.bound = next, boundHops(config)
 }
 
-// office has two gateways and three other devices. Each member serves some. The first user takes no next hops, and the others do.
+// boundHops returns the gateways that get a copy of the ARP requests for next hops.
+func boundHops(config vl2.Dictionary) map[netip.Addr]vl1.Address {
+	encoded, _ := config.Bytes("R")
+	rules, _ := vl2.DecodeRules(encoded)
+	bound := map[netip.Addr]vl1.Address{}
+	var hop [4]byte
+	for _, r := range rules {
+		if r.Type == vl2.MatchInteger {
+			binary.BigEndian.PutUint32(hop[:], uint32(r.From))
+		}
+		if r.Type == vl2.ActionTee {
+			bound[netip.AddrFrom4(hop)] = r.Address
+		}
+	}
+	return bound
+}
+
+// office has two gateways and three other devices. Each member serves some. The first user runs Windows, and the others Linux.
 type office struct {
 	*lan
 	pi1, pi2  *laptop

@@ -230,6 +230,9 @@ func (tr *trial) owner(ip netip.Addr) vl1.Address {
 	if i := slices.IndexFunc(tr.nodes, func(n *node) bool { return n.ip == ip }); i >= 0 {
 		return tr.nodes[i].home.Address()
 	}
+	if isNextHop := ip != trialDNS; isNextHop { // of the route through the only gateway
+		return tr.node("gateway").home.Address()
+	}
 	return tr.fleet.root().Address
 }
 

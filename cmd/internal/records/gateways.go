@@ -21,7 +21,7 @@ type gatewayHealth struct {
 // The routes that devices hold are no part of a backup either.
 var _ = declare(Bookkeeping, Collection[hopUser]{
 	Name: record.HopUsers, Noun: "device that uses next hops", Level: network.NextHopLevel, PerNetwork: true,
-	Limit: 2_000_000, // the devices that a member remembers
+	Limit: record.MaxHopUsers,
 })
 
 // hopUser has fields that only package controller reads and writes. Its key is the network, followed by the device.

@@ -252,6 +252,9 @@ func newUpgradeStatus(e *env) *cobra.Command {
 	}
 }
 
+// lastingRoutesLevel is the feature level from which all devices get next hops.
+const lastingRoutesLevel = 7
+
 func newUpgradeFinalize(e *env) *cobra.Command {
 	yes := false
 	c := &cobra.Command{
@@ -269,6 +272,9 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 					what: fmt.Sprintf("the feature level stays at %d: no higher level is supported by %s", v.Used, strings.Join(behind, ", ")),
 					hint: "upgrade them, then run this again",
 				}
+			}
+			if v.Used < lastingRoutesLevel && v.Understood >= lastingRoutesLevel {
+				e.note("Devices that use a gateway may replace that route once in the next minute, and send directly for a few seconds meanwhile.")
 			}
 			if v.Understood > v.Used && !yes && e.terminal() {
 				if err := e.confirm(fmt.Sprintf("After this, no member can go back to a version below feature level %d. Finalize?", v.Understood)); err != nil {

@@ -96,6 +96,14 @@ func matchesTags(r *vl2.Rule, own, other uint32) bool {
 	}
 }
 
+// ReceiverSuffices reports whether the rules have their full effect on a frame that only its receiver judges, whichever MAC it is sent to.
+func ReceiverSuffices(n *network.Network) bool {
+	return n.Policy != "" || !slices.ContainsFunc(storedRules(n), func(r vl2.Rule) bool {
+		goesElsewhere := r.Type == vl2.ActionTee || r.Type == vl2.ActionWatch || r.Type == vl2.ActionRedirect
+		return goesElsewhere || r.Type == vl2.MatchMACDest || (r.Type == vl2.MatchTraits && r.Mask&vl2.TraitInbound != 0)
+	})
+}
+
 // storedRules returns the rules of a network and of its capabilities.
 func storedRules(n *network.Network) []vl2.Rule {
 	all, _ := vl2.DecodeRules(n.Rules) // the log has checked them

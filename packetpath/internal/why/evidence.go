@@ -27,7 +27,7 @@ const (
 	PingsDest       // it has answered a ping of the destination, towards the receiver
 	ResetsDest      // the same for a TCP segment from the port of the destination
 	RoutesElsewhere // it has sent such an answer towards a third device
-	PingsHop        // it has answered a ping of the gateway
+	PingsHop        // it has answered a ping or a TCP segment of the gateway
 	GetsAnswer      // it has accepted the answer of the destination
 
 	// About the receiver.
@@ -37,6 +37,7 @@ const (
 	Rejected // a firewall has answered
 	NoHost   // the gateway has answered that it does not reach the destination
 	Forwards // the gateway routes packets
+	HasDest  // the destination is an address of the gateway itself
 
 	Answers = Open | Closed | Rejected | NoHost
 )

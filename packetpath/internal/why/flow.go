@@ -79,10 +79,12 @@ type Flow struct {
 	Source   netip.Addr    `json:"source"`
 	Hop      netip.Addr    `json:"hop"` // the address of the receiver
 	Dest     netip.Addr    `json:"dest"`
+	// Redirected are the gateways whose frames the client of the sender redirects to the receiver.
+	Redirected []vl1.Address `json:"redirected,omitempty"`
 	// Mark tells the packets of this check from all others. It is the port of the sender, or the ID of a ping.
 	Mark uint16 `json:"mark"`
 
-	// The sender gets only test packets that the rules would let the other end send.
+	// The sender gets only test packets that the rules would let the other end send, and the same TCP segment from its gateway.
 	NoPing    bool   `json:"no_ping,omitempty"`     // from Dest
 	NoHopPing bool   `json:"no_hop_ping,omitempty"` // from Hop
 	StrayPort uint16 `json:"stray_port,omitempty"`  // of Dest, for a TCP segment in place of the ping; 0: none
@@ -163,7 +165,7 @@ func (f *Flow) diversions(device vl1.Address) []vl2.Rule {
 		orHop := goesTo(f.Hop)
 		orHop.Or = true
 		all = append(all, goesTo(f.Dest), orHop, sends, pong, size, redirect)
-		return append(all, goesTo(f.Dest), sends, equals(vl2.MatchSourcePort, int(f.senderMark())), redirect)
+		return append(all, goesTo(f.Dest), orHop, sends, equals(vl2.MatchSourcePort, int(f.senderMark())), redirect)
 	case f.routed():
 		return append(all, goesTo(f.Source), sends, isICMP(f.icmp().exceeded), redirect)
 	}
@@ -192,10 +194,11 @@ func (f *Flow) copies(device vl1.Address) (all []vl2.Rule) {
 	return all
 }
 
-// Extend returns the rules of a device with those of the check. It returns false if a client cannot hold them all.
-func (f *Flow) Extend(device vl1.Address, rules []vl2.Rule) ([]vl2.Rule, bool) {
+// Extend returns the rules of a device with those of the check. It returns false if a client cannot hold them all. ofHops come before the
+// rules, and copy no frame that the check needs.
+func (f *Flow) Extend(device vl1.Address, rules []vl2.Rule, ofHops ...vl2.Rule) ([]vl2.Rule, bool) {
 	copies := f.copies(device)
-	all := slices.Concat(f.diversions(device), copies)
+	all := slices.Concat(f.diversions(device), copies, ofHops)
 	for i := range rules {
 		r := &rules[i]
 		all = append(all, *r)

@@ -76,6 +76,9 @@ func (f *Flow) Frames(device vl1.Address, seen Seen, linkOnly bool) []Frame {
 		return append(all, f.senderFrames(seen)...)
 	case f.routed() && !seen.HasAny(Forwards|Answers):
 		all = append(all, f.ping(f.Source, f.Dest, f.senderMark(), 1))
+		if f.Dest.Is4() && !seen.Has(HasDest) { // Linux answers ARP for the addresses of all its interfaces
+			all = append(all, neighbourRequest(f.Dest, f.rootAddress(), f.Network.MAC(f.Root)))
+		}
 	}
 	if f.EndsAtGateway {
 		return all
@@ -119,8 +122,14 @@ func (f *Flow) senderFrames(seen Seen) (all []Frame) {
 	if port := f.segmentPort(); port != 0 && !seen.Has(ResetsDest) {
 		all = append(all, segment(f.Dest, f.Source, port, f.senderMark(), 1, header.TCPFlagSyn|header.TCPFlagAck))
 	}
-	if f.routed() && !f.NoHopPing && !seen.Has(PingsHop) {
+	// An answer to the gateway shows that the sender is silent for lack of a route, and not because of its firewall.
+	switch {
+	case !f.routed() || seen.Has(PingsHop):
+		// no such comparison is needed
+	case !f.NoHopPing:
 		all = append(all, f.ping(f.Hop, f.Source, f.senderMark(), hopLimit))
+	case f.segmentPort() != 0:
+		all = append(all, segment(f.Hop, f.Source, f.segmentPort(), f.senderMark(), 1, header.TCPFlagSyn|header.TCPFlagAck))
 	}
 	return all
 }
@@ -266,7 +275,8 @@ func (f *Flow) readCopy(device vl1.Address, kind byte, to, from []byte, etherTyp
 	isNeighbour := f.announced(etherType, b).IsValid()
 	switch {
 	case kind == redirectOut:
-		return f.readOwn(device, etherType, b, f.isMAC(to, peer))
+		isRedirected := slices.ContainsFunc(f.Redirected, func(other vl1.Address) bool { return f.isMAC(to, other) })
+		return f.readOwn(device, etherType, b, f.isMAC(to, peer) || isRedirected)
 	case kind == copyOut && f.isMAC(to, peer) && isNeighbour:
 		return f.readOwn(device, etherType, b, true) | SendsToPeer
 	case kind == copyOut && f.isMAC(to, peer) && device == f.Receiver:
@@ -289,6 +299,9 @@ func (f *Flow) readOwn(device vl1.Address, etherType uint16, b []byte, toPeer bo
 	if f.announced(etherType, b) == own {
 		return HasAddress
 	}
+	if device == f.Receiver && f.announced(etherType, b) == f.Dest {
+		return HasDest
+	}
 	p, ok := parseIP(etherType, b)
 	if !ok {
 		return 0
@@ -309,7 +322,7 @@ func (f *Flow) readOwn(device vl1.Address, etherType uint16, b []byte, toPeer bo
 		return PingsDest
 	case p.to == f.Dest && p.protocol == TCP:
 		return ResetsDest
-	case p.to == f.Hop && isPong:
+	case p.to == f.Hop && (isPong || p.protocol == TCP):
 		return PingsHop
 	}
 	return 0

@@ -282,6 +282,11 @@ func (d *diagnosis) answer() bool {
 func (d *diagnosis) behindGateway(seen Seen) *cause {
 	c := &cause{kind: admin.CauseHost, at: d.receiver}
 	switch {
+	case seen.Has(HasDest):
+		c.kind = admin.CauseFirewall
+		c.finding = fmt.Sprintf("%s is an address of the gateway %s itself, whose firewall drops %s to it", d.flow.Dest, d.receiver, d.Traffic)
+		c.hint = fmt.Sprintf("a gateway closes its own addresses; use %s, or run this invitation on it to open the address", d.flow.Hop)
+		c.command = d.command(fmt.Sprintf("invite NETWORK --gateway %s/32", d.flow.Dest))
 	case seen.Has(Rejected):
 		c.kind, c.hint = admin.CauseFirewall, "allow it on the gateway and on the host"
 		c.finding = fmt.Sprintf("a firewall on the gateway %s or behind it rejects %s to %s", d.receiver, d.Traffic, d.flow.Dest)
@@ -296,6 +301,7 @@ func (d *diagnosis) behindGateway(seen Seen) *cause {
 		c.finding = fmt.Sprintf("the gateway %s answers, but does not forward packets to %s", d.receiver, d.flow.Dest)
 		c.hint, c.command = "turn on forwarding on the gateway, and check its firewall", "sysctl -w net.ipv4.ip_forward=1"
 		if d.flow.Dest.Is6() {
+			c.hint += "; if the address is one of the gateway's own, open it by an invitation for that address"
 			c.command = "sysctl -w net.ipv6.conf.all.forwarding=1"
 		}
 	}

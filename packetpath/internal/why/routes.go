@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Route is a route of the network, as it applies to the sender.
@@ -16,6 +17,8 @@ type Route struct {
 	Gateways []admin.Gateway // all that it names, if it names devices
 	For      []string        // who gets it; empty: everybody
 	LeftOut  LeftOut
+	// Redirected are the gateways whose frames the sender redirects to the one at Via.
+	Redirected []vl1.Address
 }
 
 // LeftOut is why the sender does not get a route.
@@ -118,6 +121,7 @@ func (d *diagnosis) gateway(r *Route) bool {
 		})
 	}
 	d.receiver, d.route, d.flow.Hop, d.flow.Receiver = gateway, r, r.Via, gateway.Address
+	d.flow.Redirected = r.Redirected
 	if c := d.keptOut(gateway); c != nil {
 		return d.fail("route", d.aboutGateway(c))
 	}
