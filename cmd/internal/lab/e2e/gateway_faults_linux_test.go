@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"os"
 	"regexp"
 	"strconv"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/nexthop"
+	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -95,6 +98,61 @@ func (d *faultDealer) handOff() {
 	d.change("member undrain %s", name)
 }
 
+func (d *faultDealer) anyUser() *container { return []*container{d.laptop, d.tablet}[d.rnd.IntN(2)] }
+
+// lastLong lets a fault last until the users must have asked for their configurations, now and then.
+func (d *faultDealer) lastLong() {
+	if d.rnd.IntN(8) == 0 {
+		wait.For(d.Context(), 100*time.Second)
+	}
+	d.last()
+}
+
+// changeAndRestart makes the members forget which routes the users hold, after these have changed.
+func (d *faultDealer) changeAndRestart() {
+	d.changeNetwork()
+	d.restartMembers("KILL", d.members[d.rnd.IntN(3):]...)
+	d.changeNetwork()
+	d.lastLong()
+}
+
+// sleep stops the client of a user. Its system has forgotten its neighbours when it wakes.
+func (d *faultDealer) sleep() {
+	user := d.anyUser()
+	user.must("kill -s STOP $(cat %s/zerotier-one.pid)", user.home)
+	user.must("nft 'table ip fault { chain in { type filter hook input priority 0; iifname eth0 drop; }; }'")
+	d.changeAndRestart()
+	user.must("nft delete table ip fault; ip neigh flush all; kill -s CONT $(cat %s/zerotier-one.pid)", user.home)
+}
+
+// loseRequests drops the packets of a user that are large enough for a request. It still answers the members, and gets their pushes.
+func (d *faultDealer) loseRequests() {
+	user := d.anyUser()
+	user.must(`nft 'table ip fault { chain out { type filter hook output priority 0;
+		ip daddr 81.0.0.1-81.0.0.3 udp length 150-400 drop; }; }'`)
+	d.changeAndRestart()
+	user.must("nft delete table ip fault")
+}
+
+func (d *faultDealer) switchAndDrain() {
+	_, used := d.usedBy(d.laptop)
+	order := map[string]string{"pi1": "pi2 else pi1", "pi2": "pi1 else pi2"}[used]
+	d.change(`network set home --yes --add-route "internet through %s"`, order)
+	d.handOff()
+	d.changeNetwork()
+}
+
+// upgrade replaces the programs of the members, and finalizes that.
+func (o *office) upgrade() {
+	o.programs = o.current
+	for _, m := range o.members {
+		o.stopMember(m, "TERM")
+		o.startMember(m)
+		o.awaitVoters()
+	}
+	o.members[0].until("%s upgrade finalize --yes | grep -e '->'", o.rootctl())
+}
+
 // handOver has each member pass its sockets to a new process, as in an upgrade.
 func (d *faultDealer) handOver() {
 	d.change("restart --yes --force --settle 1s")
@@ -136,6 +194,9 @@ func (d *faultDealer) deal() string {
 		{"network changed", d.changeNetwork},
 		{"network changed", d.changeNetwork},
 		{"gateways unplugged", d.unplugGateways},
+		{"user asleep", d.sleep},
+		{"requests lost", d.loseRequests},
+		{"drain after a switch", d.switchAndDrain},
 	}
 	if isRare := d.rnd.IntN(50) == 0; isRare { // it takes long
 		d.handOver()
@@ -193,26 +254,36 @@ func durationFromEnv(t *testing.T, name string, otherwise time.Duration) time.Du
 }
 
 // TestExitNodeNeverLeaks: through random faults, no packet of a user of an exit node leaves directly. ROOTD_GATEWAY_FAULTS sets their
-// number, and ROOTD_GATEWAY_SEED their order.
+// number, and ROOTD_GATEWAY_SEED their order. With ROOTD_RELEASE, that release sets up the cluster and the gateways, and is upgraded
+// before the faults. Without it, the system of the tablet never notices a switch.
 func TestExitNodeNeverLeaks(t *testing.T) {
-	inOffice(t, func(o *office) {
+	(&office{release: os.Getenv("ROOTD_RELEASE")}).run(t, func(o *office) {
 		_, webIP := o.addServer(0)
 		o.invite(o.pi1, "--gateway internet")
 		o.invite(o.pi2, "--gateway internet")
 		users, ping := []*container{o.laptop, o.tablet}, "ping -n -c 1 -W 1 "+webIP
 		var leaked []func() int
+		var monitors []*procs.Process
 		for _, c := range users {
 			direct := countDirect(c, webIP)
+			leaked = append(leaked, direct)
 			c.until("%s", ping)
 			c.must("%s set %s allowDefault=1", c.cli(), o.network)
 			c.until("ip route get %s | grep ' dev zt' && %s", webIP, ping)
-			c.until("ip -6 route get 2001:db8::1 | grep ' dev zt'") // IPv6 does not go past the exit node
-			before := direct()
-			if before == 0 {
+			if direct() == 0 {
 				t.Fatal("the counter misses packets that leave directly")
 			}
-			leaked = append(leaked, func() int { return direct() - before })
 			procs.StartTest(t, c.command("exec ping -n -q -i 0.05 "+webIP))
+		}
+		countFromNow(leaked)
+		if o.release == "" {
+			o.freezeNextHop(o.tablet, webIP)
+		} else {
+			o.migrate(leaked, webIP)
+		}
+		for _, c := range users {
+			c.until("ip -6 route get 2001:db8::1 | grep ' dev zt'") // IPv6 does not go past the exit node
+			monitors = append(monitors, procs.StartTest(t, c.command("exec ip monitor route")))
 		}
 		faults, seed := numberFromEnv(t, "ROOTD_GATEWAY_FAULTS", 10), numberFromEnv(t, "ROOTD_GATEWAY_SEED", 1)
 		d := &faultDealer{office: o, rnd: rand.New(rand.NewPCG(uint64(seed), 72))}
@@ -227,12 +298,48 @@ func TestExitNodeNeverLeaks(t *testing.T) {
 					t.Fatalf("%d packets have left directly", n)
 				}
 			}
+			for _, monitor := range monitors {
+				if removal := regexp.MustCompile(`Deleted (\S+/1|` + officeLAN + `) .*`).FindString(monitor.Output()); removal != "" {
+					t.Fatalf("a route has left a user: %s", removal)
+				}
+			}
 			if i%25 == 0 || i == faults { // a dead network leaks nothing either
 				d.awaitUsers(ping)
 			}
 		}
 		t.Logf("figure: no packet left directly in %d faults and %s: %v", faults, time.Since(began).Round(time.Second), kinds)
 	})
+}
+
+// countFromNow makes counters start at zero.
+func countFromNow(counters []func() int) {
+	for i, count := range counters {
+		before := count()
+		counters[i] = func() int { return count() - before }
+	}
+}
+
+// migrate upgrades the cluster, and waits until laptop and tablet have next hops. Only one that had none may send directly meanwhile.
+func (o *office) migrate(leaked []func() int, webIP string) {
+	users := []*container{o.laptop, o.tablet}
+	const viaNeither = "ip route get %s | grep ' dev zt' | grep -v -e 'via %s ' -e 'via %s '"
+	hasHop := fmt.Sprintf(viaNeither, webIP, o.addressOf(o.pi1), o.addressOf(o.pi2))
+	var hadHop []bool
+	for _, c := range users {
+		_, has := c.try("%s", hasHop)
+		hadHop = append(hadHop, has)
+	}
+	o.upgrade()
+	for i, c := range users {
+		c.until("%s && ping -n -c 1 -W 1 %s", hasHop, webIP)
+		version := c.must("%s -v", c.cli())
+		o.Logf("figure: client %s (next hop: %t) has sent %d packets directly in the upgrade, of 20 a second", version, hadHop[i], leaked[i]())
+		if hadHop[i] && leaked[i]() > 0 {
+			o.Error("a device with a next hop has sent directly")
+		}
+	}
+	countFromNow(leaked)
+	o.members[0].until("%s status | grep 'gateway pi1 .*new gateway invitation'", o.rootctl())
 }
 
 // pingPrinter makes laptop and tablet ping the printer until the returned function is called. That fails the test if an answer is missing.
@@ -292,7 +399,8 @@ func TestGatewayPlannedSwitch(t *testing.T) {
 	})
 }
 
-// TestGatewayWithoutCluster: no packet is lost while no member runs. ROOTD_GATEWAY_OUTAGE sets for how long.
+// TestGatewayWithoutCluster: no packet is lost while no member runs, and a device that has slept finds the next hop again.
+// ROOTD_GATEWAY_OUTAGE sets for how long.
 func TestGatewayWithoutCluster(t *testing.T) {
 	(&office{ownPorts: true}).run(t, func(o *office) {
 		lasts := durationFromEnv(t, "ROOTD_GATEWAY_OUTAGE", 90*time.Second) // systems check a MAC after at most a minute
@@ -307,6 +415,73 @@ func TestGatewayWithoutCluster(t *testing.T) {
 		}
 		wait.For(t.Context(), lasts)
 		t.Logf("figure: %s without a member, %d pings", lasts, end())
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.must("ip neigh flush all; ping -c 1 -w 5 %s", printerIP)
+		}
+	})
+}
+
+// countForwarded makes a gateway count the packets that it forwards to an address, and returns the reader of that count.
+func countForwarded(gateway *container, ip string) (read func() int) {
+	family := "ip"
+	if strings.Contains(ip, ":") {
+		family = "ip6"
+	}
+	gateway.must(`nft 'table inet watch { chain out { type filter hook forward priority 10; %s daddr %s counter; }; }'`, family, ip)
+	return func() int {
+		count, _ := strconv.Atoi(regexp.MustCompile(`packets (\d+)`).FindStringSubmatch(gateway.must("nft list table inet watch"))[1])
+		return count
+	}
+}
+
+// awaitForwarding waits until a gateway forwards packets, and another one does not.
+func (o *office) awaitForwarding(used, idle func() int) {
+	o.Helper()
+	eventually(o.T, "only the chosen gateway forwards", func() bool {
+		before, idleBefore := used(), idle()
+		wait.For(o.Context(), 500*time.Millisecond)
+		return used() > before && idle() == idleBefore
+	})
+}
+
+// TestGatewaySwitchIsInvisible: systems that never learn another MAC follow each switch without a loss, under a policy and beside a
+// bridge. Without a gateway, their packets go nowhere.
+func TestGatewaySwitchIsInvisible(t *testing.T) {
+	inOffice(t, func(o *office) {
+		o.members[0].must("echo 'laptop, tablet reach %s on icmp' >/run/policy", officeLAN)
+		o.ctl("network rules set home /run/policy --yes")
+		o.ctl("network device set home pi2 --bridge --yes")
+		o.awaitState("pi2", admin.GatewayUp)
+		for range 6 { // a bridge gets every broadcast, and answers for the next hop
+			o.laptop.until("ping -c 1 -W 1 " + printerIP)
+			o.laptop.must("ip neigh flush all; ping -c 3 -i 0.3 -w 10 %s; %s", printerIP, o.sendsTo(printerIP, o.pi1))
+		}
+		o.freezeNextHop(o.laptop, printerIP)
+		o.freezeNextHop(o.tablet, printerIP)
+		forwarded := []func() int{countForwarded(o.pi1, printerIP), countForwarded(o.pi2, printerIP)}
+		switches := numberFromEnv(t, "ROOTD_GATEWAY_TRIALS", 4)
+		end := o.pingPrinter(20 * time.Millisecond)
+		for i := range switches {
+			next := (i + 1) % 2
+			o.ctl(fmt.Sprintf(`network set home --yes --add-route "%s through pi%d else pi%d"`, officeLAN, next+1, 2-next))
+			o.awaitForwarding(forwarded[next], forwarded[1-next])
+		}
+		t.Logf("figure: %d planned switches with frozen ARP entries, %d pings", switches, end())
+
+		o.ctl(fmt.Sprintf(`network set home --yes --add-route "%s through pi2 else pi1"`, officeLAN))
+		o.members[0].must("echo 'laptop reaches %s on icmp' >/run/policy", officeLAN)
+		o.ctl("network rules set home /run/policy --yes")
+		o.tablet.until("! ping -c 2 -W 1 " + printerIP)
+		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+		o.members[0].until("%s network why home laptop %s icmp | grep -v 'another device' | grep 'through pi2'", o.rootctl(), printerIP)
+
+		direct := countDirect(o.laptop, printerIP)
+		o.ctl("network device deauthorize home pi1 --yes")
+		o.ctl("network device deauthorize home pi2 --yes")
+		o.laptop.until("! ping -c 5 -W 1 " + printerIP)
+		if n := direct(); n > 0 {
+			t.Errorf("without a gateway, %d packets have left directly", n)
+		}
 	})
 }
 
@@ -340,17 +515,37 @@ func TestGatewayThatDoesNotForward(t *testing.T) {
 
 		o.pi2.must("ip -4 addr flush dev lo to %s/16", o.addressOf(o.pi2)) // as if it was set up by hand
 		o.members[0].until("%s network why home laptop %s icmp | grep 'not set up on pi2'", o.rootctl(), printerIP)
+		o.members[0].until("%s status | grep 'pi2 does not answer for its next hop'", o.rootctl())
 	})
 }
 
-// TestGatewayForIPv6: the next hop and the probes work in IPv6, too.
+// playMac restarts a client from 1.14.1 on as one that names macOS as its system. It also adds the route to the next hop of an IPv6 range,
+// which that client would add, and the one for Linux cannot.
+func (o *office) playMac(c *container, target netip.Prefix) {
+	o.Helper()
+	o.killClient(c)
+	c.must(`program=$(command -v zerotier-one); sed 's|linux/|macos/|' "$program" >/run/mac; chmod +x /run/mac
+		mount --bind /run/mac "$program"`)
+	c.start(o.planet)
+	id, _ := strconv.ParseUint(o.network, 16, 64)
+	subnet := nexthop.SubnetOf(nexthop.Routable(vl2.NetworkID(id), target))
+	c.until(`ip -6 route replace %s dev "$(%s get %s portDeviceName)"`, subnet, c.cli(), o.network)
+}
+
+// TestGatewayForIPv6: the next hop, the probes and the redirects work in IPv6, too, also under a policy and without a member.
 func TestGatewayForIPv6(t *testing.T) {
-	inOffice(t, func(o *office) {
+	(&office{ownPorts: true}).run(t, func(o *office) {
 		const lan, printer = "fd07::/64", "fd07::1"
+		for _, c := range []*container{o.laptop, o.tablet} {
+			if _, namesSystem := c.try(`grep -q linux/ "$(command -v zerotier-one)"`); !namesSystem {
+				t.Skip("clients before 1.14.1 get no next hop in IPv6")
+			}
+		}
 		for i, c := range []*container{o.printer, o.pi1, o.pi2} {
 			c.must("ip addr add fd07::%d/64 dev eth0 nodad", 1+10*i)
 		}
 		o.ctl("network set home --yes --add-assign rfc4193")
+		o.playMac(o.tablet, netip.MustParsePrefix(lan))
 		o.invite(o.pi1, "--gateway "+lan)
 		o.invite(o.pi2, "--gateway "+lan)
 		reach := func(gateway *container) {
@@ -359,7 +554,39 @@ func TestGatewayForIPv6(t *testing.T) {
 		}
 		reach(o.pi1)
 		o.laptop.must("ip route get %s | grep ' via fe80::'", printer)
+		o.tablet.until("ip route get %s | grep ' via fd72:'", printer)
+		o.members[0].must("echo 'laptop, tablet reach %s on icmp' >/run/policy", lan)
+		o.ctl("network rules set home /run/policy --yes")
+		o.freezeNextHop(o.tablet, printer)
 		o.pi1.must("echo 0 >/proc/sys/net/ipv6/conf/all/forwarding")
 		reach(o.pi2)
+		o.tablet.until("ping -c 1 -W 1 " + printer)
+		o.members[0].must("! %s status | grep 'gateway pi2 .*new gateway invitation'", o.rootctl())
+
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.until("ping -c 1 -W 1 %s; %s", printer, hasDirectPath(c, o.pi2))
+		}
+		for _, m := range o.members {
+			o.stopMember(m, "KILL")
+		}
+		for _, c := range []*container{o.laptop, o.tablet} {
+			c.must("ip neigh flush all nud all; ping -c 1 -w 5 %s", printer)
+		}
+	})
+}
+
+// TestGatewayDiagnosis: network why names a route that the device does not allow, and an address that the gateway closes.
+func TestGatewayDiagnosis(t *testing.T) {
+	inOffice(t, func(o *office) {
+		_, webIP := o.addServer(0)
+		o.invite(o.pi1, "--gateway internet")
+		o.members[0].must("echo 'laptop reaches internet, %s on tcp/443' >/run/policy", officeLAN)
+		o.ctl("network rules set home /run/policy --yes")
+		why := func(ip, want string) {
+			t.Helper()
+			o.members[0].until("%s network why home laptop %s tcp/443 2>&1 | grep '%s'", o.rootctl(), ip, want)
+		}
+		why(webIP, "sends nothing for "+webIP)
+		why("192.168.7.11", "an address of the gateway .* itself")
 	})
 }

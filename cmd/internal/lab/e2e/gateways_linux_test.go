@@ -28,12 +28,15 @@ import (
 //	192.168.2.0/24   tablet, with the other version of the client
 type office struct {
 	*testing.T
-	programs binaries
+	programs binaries // that the members run
+	current  binaries
 	clients  [2]string
 	machines int
 	// ownPorts gives each device another port. If two share one, the router can show the member of a device another port than its
 	// partners, and the device gets no direct path.
 	ownPorts bool
+	// release has the programs that set the office up in place of today's; "": none.
+	release string
 
 	members         []*container
 	router          *container // of the office
@@ -64,6 +67,10 @@ func (o *office) run(t *testing.T, f func(*office)) {
 	}
 	addHub(t)
 	o.T, o.programs, o.clients = t, b, [2]string{clients.One, clients.Other}
+	o.current = b
+	if o.release != "" {
+		o.programs = binaries{o.release}
+	}
 	o.startCluster()
 	o.router = o.addRouter(7)
 	o.pi1, o.pi2 = o.addDevice("pi1", o.router, "192.168.7.11", 0), o.addDevice("pi2", o.router, "192.168.7.12", 1)
@@ -250,6 +257,13 @@ func (o *office) sendsTo(ip string, gateway *container) string {
 	return fmt.Sprintf(script, ip, mac)
 }
 
+// freezeNextHop makes a device keep the MAC that the next hop to an address has now, as a system does that ignores announcements.
+func (o *office) freezeNextHop(c *container, ip string) {
+	o.Helper()
+	c.until(`ping -c 1 -W 1 %s && hop=$(ip route get %[1]s | sed -n 's/.* via \([^ ]*\).*/\1/p') && set -- $(ip neigh show "$hop") &&
+		ip neigh replace "$1" dev "$3" lladdr "$5" nud permanent`, ip)
+}
+
 // plug connects a machine of the office to its switch, or cuts it off without a sign.
 func (o *office) plug(c *container, isIn bool) {
 	o.router.must("ip link set %s %s", c.Name, map[bool]string{true: "master lan", false: "nomaster"}[isIn])
@@ -297,8 +311,10 @@ func (o *office) memberOf(c *container) *container {
 }
 
 // TestGatewayFailsOver unplugs the gateway in use, each second time together with the leader. ROOTD_GATEWAY_TRIALS sets how often.
+// The system of the tablet never notices a switch.
 func TestGatewayFailsOver(t *testing.T) {
 	inOffice(t, func(o *office) {
+		o.freezeNextHop(o.tablet, printerIP)
 		trials := numberFromEnv(t, "ROOTD_GATEWAY_TRIALS", 4)
 		var alone, withLeader []time.Duration
 		for trial := range trials {

@@ -41,6 +41,8 @@ type policyLab struct {
 	id      vl2.NetworkID
 	clients []*policyClient
 
+	redirected int // of the frames
+
 	frames, passed, connections, opened, explained, diagnosed int
 }
 
@@ -96,6 +98,7 @@ func TestPolicyOnRealClients(t *testing.T) {
 	t.Logf("figure: %d policies: %d of %d frames have passed, and %d of %d connections were opened, all as the sentences say",
 		policies, l.passed, l.frames, l.opened, l.connections)
 	t.Logf("figure: explain, tests and the preview have agreed on %d pairs, and why on %d", l.explained, l.diagnosed)
+	t.Logf("figure: %d of the frames had the MAC of another gateway, so that only the exit node has judged them", l.redirected)
 	l.askWhy(addresses)
 }
 
@@ -253,11 +256,26 @@ func (l *policyLab) listen(c *policyClient) {
 	}
 }
 
+// absentExit is a second exit node that never joins. Clients redirect the frames for its MAC to the real one without applying the policy,
+// as a modified client could.
+const absentExit vl1.Address = 0xaa00000001
+
+// takeRedirects sets a client up as the install command does for a gateway.
+func (l *policyLab) takeRedirects(c *policyClient, device string, hop netip.Addr) {
+	const table = `table netdev lab {
+		chain arrive { type filter hook ingress device %q priority 0; meta pkttype other meta pkttype set host; }; }`
+	_, err := c.Run(l.Context(), fmt.Sprintf(table, device), "nft", "-f", "-")
+	l.must(err)
+	_, err = c.Run(l.Context(), "", "ip", "addr", "add", hop.String()+"/32", "dev", "lo", "scope", "host")
+	l.must(err)
+}
+
 // apply sets the policy and the devices of a case in one change, and returns when all clients have it.
 func (l *policyLab) apply(seed uint64, c *model.Case) {
-	file := fmt.Sprintf("name = 'lab'\nroutes = ['%s', '%s', '%s via %s', '%s via %s', '%s through %s']\npolicy = '''\n# %d\n%s'''\n",
+	file := fmt.Sprintf("name = 'lab'\nroutes = ['%s', '%s', '%s via %s', '%s via %s', '%s through %s else %s']\n"+
+		"policy = '''\n# %d\n%s'''\n",
 		model.Subnet4, model.Subnet6, model.LAN4, model.IPv4(c.Gateway), model.LAN6, model.IPv6(c.Gateway), model.Default,
-		c.Devices[c.Exit].Address, seed, c.Text())
+		c.Devices[c.Exit].Address, absentExit, seed, c.Text())
 	for name, ip := range model.Services {
 		file += fmt.Sprintf("[services.%s]\naddresses = ['%s']\ndns = true\n", name, ip)
 	}
@@ -283,6 +301,8 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 	l.must(err)
 	n, err := l.api.ShowNetwork(l.Context(), l.id)
 	l.must(err)
+	var hop netip.Addr
+	var unprepared []func()
 	for _, client := range l.clients {
 		var has clientNetwork
 		eventually(l.T, client.Name+" has the policy", func() bool {
@@ -291,7 +311,16 @@ func (l *policyLab) apply(seed uint64, c *model.Case) {
 		})
 		if client.tap == nil {
 			client.tap = openFrameTap(l.T, client.Machine, has.PortDeviceName, l.id.MAC(client.address))
+			unprepared = append(unprepared, func() { l.takeRedirects(client, has.PortDeviceName, hop) })
 		}
+		for _, r := range has.Routes {
+			if r.Target == model.Default {
+				hop = r.Via
+			}
+		}
+	}
+	for _, prepare := range unprepared {
+		prepare()
 	}
 }
 
@@ -323,6 +352,10 @@ func dropIdleWords(c *model.Case) {
 type clientNetwork struct {
 	NetconfRevision uint64 // the upper half is a digest of the routes
 	PortDeviceName  string
+	Routes          []struct {
+		Target netip.Prefix
+		Via    netip.Addr
+	}
 }
 
 // pairs calls f at once for all ordered pairs of clients.
@@ -346,6 +379,10 @@ func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
 		var frames, due [][]byte
 		for i := range packets {
 			frames = append(frames, sender.frame(receiver, &packets[i]))
+			if to == c.Exit && packets[i].Kind != model.ARP && takesDefaultRoute(packets[i].Destination.Addr()) && r.IntN(2) == 0 {
+				copy(frames[i], l.id.MAC(absentExit))
+				l.redirected++
+			}
 			if c.Passes(&packets[i]) {
 				due = append(due, frames[i])
 			}
@@ -371,6 +408,10 @@ func (l *policyLab) compareFrames(r *rand.Rand, c *model.Case) {
 			}
 		}
 	})
+}
+
+func takesDefaultRoute(ip netip.Addr) bool {
+	return model.Default.Contains(ip) && ip.IsGlobalUnicast() && !model.Subnet4.Contains(ip) && !model.LAN4.Contains(ip)
 }
 
 // compareConnections lets the kernels do all that a connection needs: ARP or neighbour discovery, and the answers.
