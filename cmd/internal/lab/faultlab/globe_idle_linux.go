@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 )
 
 // usualTimerSlack is the default of Linux. The lab's longer one would hide wake-ups.
@@ -62,7 +63,7 @@ func (l *lab) watchIdle(ctx context.Context) error {
 		return err
 	}
 	elapsed := time.Since(began).Seconds()
-	if err := l.setTimerSlack(timerSlack); err != nil {
+	if err := l.setTimerSlack(internet.TimerSlack); err != nil {
 		return err
 	}
 	report := func(what, format string, goal float64, of func(cost) float64) {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 )
 
 const usage = `faultlab builds a small internet in network namespaces, deals faults to clusters of rootd, and judges by the pings and names that
@@ -67,10 +68,7 @@ type options struct {
 	next       string // the rootd of an upgrade
 }
 
-var (
-	errUsage       = errors.New("wrong usage")
-	errUnsupported = errors.New("this machine cannot run the lab")
-)
+var errUsage = errors.New("wrong usage")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -83,14 +81,11 @@ func main() {
 	switch {
 	case errors.Is(err, errUsage):
 		os.Exit(2)
-	case errors.Is(err, errUnsupported):
-		os.Exit(exitUnsupported)
+	case errors.Is(err, internet.ErrUnsupported):
+		os.Exit(internet.ExitUnsupported)
 	}
 	os.Exit(1)
 }
-
-// exitUnsupported is the code by which test harnesses know a skipped test.
-const exitUnsupported = 77
 
 func run(ctx context.Context, args []string) error {
 	o, err := parse(args, os.Stdout)

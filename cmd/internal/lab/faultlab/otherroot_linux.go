@@ -17,21 +17,16 @@ func (l *lab) startOtherRoot() error {
 	if err != nil {
 		return err
 	}
-	key, err := vl1.GenerateSigningKey()
+	planet, err := zerotier.Planet(id.Identity, netip.AddrPortFrom(m.endpoint, clientPort))
 	if err != nil {
 		return err
 	}
-	planet := &vl1.World{
-		Type: vl1.WorldPlanet, ID: l.seed + 1, Timestamp: 1, UpdateKey: key.Public(),
-		Roots: []vl1.Root{{Identity: id.Identity, Endpoints: []netip.AddrPort{netip.AddrPortFrom(m.endpoint, clientPort)}}},
-	}
-	planet.Sign(key)
 	network := zerotier.Network{ID: id.Address.String() + "000001", Name: networkName, Subnet: subnet, Members: map[vl1.Address]netip.Addr{}}
 	l.networks[m.Cluster] = network.ID
 	for _, d := range l.devices {
 		network.Members[d.address] = d.ip
 	}
-	home := zerotier.Home{Planet: planet.AppendBinary(nil), Secret: secret, Controls: []zerotier.Network{network}}
+	home := zerotier.Home{Planet: planet, Secret: secret, Controls: []zerotier.Network{network}}
 	if err := home.Write(m.dir); err != nil {
 		return err
 	}

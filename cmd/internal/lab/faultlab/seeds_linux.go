@@ -7,15 +7,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
-	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/cmd/internal/lab/internet"
 
@@ -24,10 +18,8 @@ import (
 
 // runSeeds runs each seed in a process with its own namespaces, and prints their results together.
 func runSeeds(ctx context.Context, o options) (err error) {
-	for _, program := range []string{"ip", "nft", "nsenter"} {
-		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("%w: %s is missing; install iproute2, nftables and util-linux", errUnsupported, program)
-		}
+	if err := internet.CheckPrograms(); err != nil {
+		return err
 	}
 	temporary := o.out == ""
 	if temporary {
@@ -51,16 +43,13 @@ func runSeeds(ctx context.Context, o options) (err error) {
 	if err == nil {
 		err = report(os.Stdout, dirs, o.json)
 	}
-	if temporary && (err == nil || errors.Is(err, errUnsupported)) {
+	if temporary && (err == nil || errors.Is(err, internet.ErrUnsupported)) {
 		return errors.Join(err, os.RemoveAll(o.out))
 	}
 	return err
 }
 
 func (o *options) seedDir(seed uint64) string { return filepath.Join(o.out, fmt.Sprint("seed-", seed)) }
-
-// timerSlack is inherited by all processes of the lab. Otherwise the Go runtime of each wakes thousands of times a second.
-const timerSlack = time.Millisecond
 
 func startSeed(ctx context.Context, o *options, seed uint64) error {
 	if err := os.MkdirAll(o.out, 0o700); err != nil {
@@ -69,41 +58,16 @@ func startSeed(ctx context.Context, o *options, seed uint64) error {
 	if err := os.Mkdir(o.seedDir(seed), 0o700); err != nil {
 		return fmt.Errorf("%w; give -dir a new directory", err)
 	}
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", append([]string{"-inside", "-dir", o.out}, o.args(seed)...)...)
-	cmd.Args[0] = os.Args[0]
-	cmd.Stderr = os.Stderr
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // it writes the results that it has
-	// An operator's settings must not lead rootctl to a real cluster.
-	for _, variable := range os.Environ() {
-		if !strings.HasPrefix(variable, "ROOTD_") {
-			cmd.Env = append(cmd.Env, variable)
-		}
+	if err := internet.RunLab(ctx, os.Stderr, append([]string{"-inside", "-dir", o.out}, o.args(seed)...)...); err != nil {
+		return fmt.Errorf("seed %d: %w", seed, err)
 	}
-	cmd.Env = append(cmd.Env, "GOMAXPROCS=1") // idle threads would spin, and take the time of other labs
-	internet.Isolate(cmd)
-	// The kernel ends the child with the thread that started it.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0); err != nil {
-		return fmt.Errorf("set the timer slack: %w", err)
-	}
-	if err := cmd.Start(); err != nil {
-		return fmt.Errorf("%w: cannot create namespaces: %w; run it as root", errUnsupported, err)
-	}
-	err := cmd.Wait()
-	switch cmd.ProcessState.ExitCode() {
-	case 0:
-		return nil
-	case exitUnsupported:
-		return errUnsupported
-	}
-	return fmt.Errorf("seed %d: %w", seed, err)
+	return nil
 }
 
 // runSeed is the process inside the namespaces. A failure of the lab is a part of its result.
 func runSeed(ctx context.Context, o options) error {
-	if err := checkKernel(ctx); err != nil {
-		return fmt.Errorf("%w: %w", errUnsupported, err)
+	if err := internet.EnterLab(ctx); err != nil {
+		return err
 	}
 	seed := o.seeds[0]
 	l := &lab{options: o, seed: seed, dir: o.seedDir(seed)}
@@ -128,19 +92,6 @@ func runSeed(ctx context.Context, o options) error {
 		return err
 	}
 	return os.WriteFile(filepath.Join(l.dir, resultFile), data, 0o600)
-}
-
-// checkKernel enters the namespaces, and builds one home to see that the kernel allows all that the lab needs.
-func checkKernel(ctx context.Context) error {
-	if err := internet.Enter(); err != nil {
-		return err
-	}
-	site, err := new(internet.Internet).AddSite(ctx, "trial", internet.Place{}, internet.Place{})
-	if err != nil {
-		return err
-	}
-	_, err = internet.AddHome(ctx, site, internet.Strict, true, true)
-	return err
 }
 
 func (l *lab) run(ctx context.Context) error {

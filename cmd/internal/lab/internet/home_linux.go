@@ -64,6 +64,30 @@ func (h *Home) private(host byte) netip.Addr {
 	return netip.AddrFrom4([4]byte{192, 168, h.Router.number, host})
 }
 
+// PrivateIPv4 returns the address of the machine in its LAN.
+func (h *Home) PrivateIPv4() netip.Addr { return h.private(h.host) }
+
+const dropErrors = `
+table inet errors {
+	chain out { type filter hook output priority 0; icmp type destination-unreachable drop; icmpv6 type packet-too-big drop; }
+}
+`
+
+// Narrow limits the size of the IP packets that the router passes in both directions. The machine keeps its own MTU, as behind PPPoE or a
+// tunnel. The router fragments larger packets if they allow it, and otherwise drops them, with or without an ICMP error.
+func (h *Home) Narrow(ctx context.Context, mtu int, sendsErrors bool) error {
+	if !sendsErrors {
+		if _, err := h.Router.Run(ctx, dropErrors, "nft", "-f", "-"); err != nil {
+			return err
+		}
+	}
+	// A smaller MTU on the interface to the machine would drop its packets before the router sees them.
+	return h.Router.IP(ctx,
+		fmt.Sprintf("link set wan mtu %d", mtu),
+		fmt.Sprintf("route add %v dev lan mtu lock %d", h.PrivateIPv4(), mtu),
+		fmt.Sprintf("route add %v dev lan mtu lock %d", h.Router.ipv6(1, 10), mtu))
+}
+
 // Move gives the machine another private address and the router another public one, as in another Wi-Fi.
 func (h *Home) Move(ctx context.Context) error {
 	old := h.private(h.host)
@@ -105,13 +129,19 @@ table inet firewall {
 }
 `
 
+// usualTimeout is the silence, in seconds, after which a router forgets a UDP connection.
+const usualTimeout = 180
+
 func makeRouter(ctx context.Context, m *Machine, nat NAT) error {
-	if _, err := m.Run(ctx, fmt.Sprintf(routerRules, nat.rule()), "nft", "-f", "-"); err != nil {
-		return err
-	}
-	timeout := 180
 	if nat == Forgetful {
-		timeout = 30
+		return startRouting(ctx, m, nat.rule(), 30)
+	}
+	return startRouting(ctx, m, nat.rule(), usualTimeout)
+}
+
+func startRouting(ctx context.Context, m *Machine, natRule string, timeout int) error {
+	if _, err := m.Run(ctx, fmt.Sprintf(routerRules, natRule), "nft", "-f", "-"); err != nil {
+		return err
 	}
 	return errors.Join(
 		m.Sysctl("ipv4/ip_forward", 1),

@@ -30,6 +30,18 @@ type Network struct {
 	Members          map[vl1.Address]netip.Addr // the authorized ones
 }
 
+// Planet returns a planet file with one root.
+func Planet(root vl1.Identity, endpoints ...netip.AddrPort) ([]byte, error) {
+	key, err := vl1.GenerateSigningKey()
+	if err != nil {
+		return nil, err
+	}
+	roots := []vl1.Root{{Identity: root, Endpoints: endpoints}}
+	planet := &vl1.World{Type: vl1.WorldPlanet, ID: 1, Timestamp: 1, UpdateKey: key.Public(), Roots: roots}
+	planet.Sign(key)
+	return planet.AppendBinary(nil), nil
+}
+
 type object = map[string]any
 
 // Write adds the files to a directory, and keeps the others there.

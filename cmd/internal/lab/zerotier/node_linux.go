@@ -1,6 +1,7 @@
 package zerotier
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -83,4 +84,10 @@ func (n *Node) Call(ctx context.Context, method, path, body string, answer any) 
 func (n *Node) CLI(ctx context.Context, args ...string) (string, error) {
 	output, err := n.On.Run(ctx, "", n.Program, append([]string{"-q", "-D" + n.Dir}, args...)...)
 	return string(output), err
+}
+
+// HasController reports whether a program of version 1.12 or later has the network controller. A default build of 1.16 has none.
+func HasController(program string) (bool, error) {
+	content, err := os.ReadFile(program)
+	return bytes.Contains(content, []byte("/controller/network")), err
 }
