@@ -25,6 +25,7 @@ import (
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/count"
+	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -389,11 +390,14 @@ func Listen(ctx context.Context, addrs []netip.AddrPort) (ls []net.Listener, fai
 		if a.Addr().Is4() {
 			family = "tcp4"
 		}
-		l, err := new(net.ListenConfig).Listen(ctx, family, a.String())
+		var config net.ListenConfig
+		config.SetMultipathTCP(false) // most kernels cannot limit the segments of such a socket
+		l, err := config.Listen(ctx, family, a.String())
 		if err != nil {
 			failed = append(failed, err)
 			continue
 		}
+		mux.AdoptListener(l)
 		ls = append(ls, l)
 	}
 	return ls, failed

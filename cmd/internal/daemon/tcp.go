@@ -10,6 +10,7 @@ import (
 
 	"github.com/rootd/rootd/packetpath/tcprelay"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/mux"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -69,7 +70,9 @@ func (m *member) listenForTCPClients(ctx context.Context, addr netip.AddrPort) (
 	if m.process == nil {
 		return open()
 	}
-	return m.process.Listener("relay "+addr.String(), open)
+	l, err := m.process.Listener("relay "+addr.String(), open)
+	mux.AdoptListener(l)
+	return l, err
 }
 
 // servesTCP returns the public address of the relay. It is invalid if there is no relay for IPv4.
