@@ -350,9 +350,10 @@ func (w *worker) sealHosted(c *contact, s *session, to origin, p vl1.Packet) {
 func (w *worker) sendAcross(to table.MemberID, key *vl1.Key, suite vl1.Suite, p vl1.Packet) (sent bool) {
 	device := p.Dest()
 	p.SetHops(1)
-	p.SetFragmented(len(p) > vl1.MTU)
+	size := datagramSize(p, true)
+	p.SetFragmented(len(p) > size)
 	vl1.Armor(p, key, suite)
 	// Packets of this root need fewer than the seven fragments that are allowed.
-	_ = vl1.Split(p, vl1.MTU, func(b []byte) { sent = w.handOver(to, device, b) })
+	_ = vl1.Split(p, size, func(b []byte) { sent = w.handOver(to, device, b) })
 	return sent
 }

@@ -254,7 +254,8 @@ func (w *worker) seal(to origin, s *session, p vl1.Packet) uint64 {
 }
 
 func (w *worker) sealWith(to origin, key *vl1.Key, suite vl1.Suite, p vl1.Packet) uint64 {
-	if len(p) <= vl1.MTU {
+	size := datagramSize(p, to.addr.Addr().Is6())
+	if len(p) <= size {
 		vl1.Armor(p, key, suite)
 		w.used += len(p)
 		w.post(to, p)
@@ -265,7 +266,7 @@ func (w *worker) sealWith(to origin, key *vl1.Key, suite vl1.Suite, p vl1.Packet
 	w.used += len(p)
 	id := p.ID()
 	// Packets of this root need fewer than the seven fragments that are allowed.
-	_ = vl1.Split(p, vl1.MTU, func(b []byte) {
+	_ = vl1.Split(p, size, func(b []byte) {
 		c := append(w.arena[w.used:w.used], b...)
 		w.used += len(c)
 		w.post(to, c)
