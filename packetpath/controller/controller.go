@@ -12,7 +12,7 @@
 //	follow.go        finds the devices that a change of the log concerns
 //	reasons.go       why devices get a push, and the priority and the retries of each reason
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
-//	shutout.go       lists the devices whose certificates must be revoked
+//	shutout.go       lists the devices whose certificates must be revoked; shutout_config.go stops those of bulk work at once
 //	revoke.go        sends and repeats revocations; revoke_order.go decides which go first
 //	reroute.go       makes a running device take another gateway for a route; route_history.go is for one whose routes are unknown
 //	next_hops.go     gives a device virtual next hops; hop_users.go logs which devices have them, hop_config.go adds what they need

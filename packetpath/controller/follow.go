@@ -162,7 +162,8 @@ func (f *follower) changes(state *fsm.State) {
 		if n, ok := next.Network(k.network); ok && n.HasGateway(k.device) {
 			f.routesChanged(n.ID)
 		}
-		f.toDevice(k, reasonRefusal)
+		was, _ := old.Device(k.network, k.device)
+		f.refuse(k, was)
 	}
 	for n := range old.Networks() {
 		if _, ok := next.Network(n.ID); !ok {
@@ -213,7 +214,7 @@ func (f *follower) deviceChanged(state *fsm.State, was, d *network.Device) {
 	case d.Authorized:
 		f.toDevice(k, reasonDevice)
 	case was != nil && was.Authorized:
-		f.toDevice(k, reasonRefusal)
+		f.refuse(k, was)
 	}
 }
 

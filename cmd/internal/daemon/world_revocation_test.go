@@ -110,3 +110,40 @@ func TestBlockedDeviceThatWakesIsOutSoon(t *testing.T) {
 		l.until("the device that has woken is refused", 15*time.Second, func() bool { return !stays.accepts(sleeper) })
 	})
 }
+
+// Revocations of bulk work are slow, so the devices themselves lose their certificates. A single one is stopped by its revocation alone.
+func TestBulkWorkClosesItsDevices(t *testing.T) {
+	for name, shutOut := range map[string]func(*laptop) network.DeviceChange{
+		"blocked":   func(d *laptop) network.DeviceChange { return d.authorized(false) },
+		"forgotten": (*laptop).forgotten,
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLAN(t, 2, func(l *lan) {
+				all := l.joinAt(slices.Repeat(l.hosts, 7)...)
+				stays, single, many := all[0], all[1], all[2:]
+				var out, back network.DeviceChanges
+				for _, d := range many {
+					out, back = append(out, shutOut(d)), append(back, d.authorized(true))
+				}
+				l.changeAt(l.hosts[0], shutOut(single))
+				time.Sleep(outWithin)
+				l.changeAt(l.hosts[0], out...)
+				l.until("the devices have no certificates", time.Second, func() bool { return !slices.ContainsFunc(many, (*laptop).hasCertificate) })
+				if !stays.hasCertificate() || !single.hasCertificate() {
+					t.Error("a device that is no part of the bulk work has lost its certificate")
+				}
+				l.changeAt(l.hosts[0], back...)
+				for _, d := range many {
+					d.renew()
+					l.until("a device that is authorized again is accepted", outWithin, func() bool { return stays.accepts(d) })
+				}
+			})
+		})
+	}
+}
+
+func (l *laptop) hasCertificate() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.membership.Certificate() != nil
+}

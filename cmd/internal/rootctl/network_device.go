@@ -129,7 +129,7 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 		SuggestFor: []string{"block"},
 		Short:      "Block devices: revoke their access to a network",
 		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them within 3 seconds. " +
-			"More than 60 running devices take longer, about a minute for each 1,000. " +
+			"Of more than 60 running devices, each is told to stop at once, but the others learn of only 1,000 a minute. " +
 			"They keep their names and addresses, in case you authorize them again. " +
 			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
 			"A public network keeps nobody out, so deauthorize is refused there.",
@@ -169,8 +169,8 @@ func countWithAccess(devices []admin.Device) (n int) {
 func (e *env) noteSlowRevocations(revoked int) {
 	const inOnePacket = 60
 	if revoked > inOnePacket {
-		e.note("warning: the other devices may still accept some of these: clients check revocations slowly, " +
-			"so they get about 1,000 a minute, those of running devices first")
+		e.note("warning: these devices are told to stop at once, but the others may still accept one that does not: " +
+			"clients check revocations slowly, so they get about 1,000 a minute, those of running devices first")
 	}
 }
 
