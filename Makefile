@@ -200,6 +200,10 @@ policylab: ## Compare random policies with real clients behind NAT, as root [ZER
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
 	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
 
+.PHONY: compare
+compare: build ## Put real clients into many situations, with rootd and with zerotier-one as root ZEROTIER="1.14/zerotier-one …" [ONLY=regexp] [ARGS=-help]
+	@exec bin/comparelab -only '$(value ONLY)' $(ARGS) $(ZEROTIER)
+
 # The part "upgrade" needs another program, so it gets this one with another version.
 .PHONY: globe
 globe: build ## Run two clusters of six in twelve cities [ZEROTIER="…"] [PARTS=goals|jobs|weather] [POSITIONS=none|exact|wrong] [SHORT=1] [BIN=bin]

@@ -57,11 +57,14 @@ tools() {
   fi
 }
 
-# lab ARGUMENT…: runs the lab with models as devices. A machine that cannot run it gets a warning.
-lab() {
+# lab ARGUMENT…: runs the lab with models as devices.
+lab() { run_lab faultlab "$@"; }
+
+# run_lab PROGRAM ARGUMENT…: runs a lab of bin/. A machine that cannot run it gets a warning.
+run_lab() {
   local unsupported=77 rc=0
   make build || return
-  bin/faultlab "$@" || rc=$?
+  "bin/$1" "${@:2}" || rc=$?
   ((rc == unsupported)) || return "$rc"
   echo "warning: this machine cannot run the lab, it is skipped"
 }

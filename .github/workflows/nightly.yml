@@ -39,7 +39,7 @@ jobs:
         with:
           go-version-file: go.mod
       - name: Get ZeroTier's released client
-        if: matrix.part == 'e2e' || matrix.part == 'timed' || matrix.part == 'upgrade'
+        if: matrix.part == 'e2e' || matrix.part == 'compare' || matrix.part == 'timed' || matrix.part == 'upgrade'
         run: |
           program=$(.ci/zerotier "$RUNNER_TEMP/zerotier")
           echo "ROOTD_ZEROTIER_ONE=$program" >>"$GITHUB_ENV"

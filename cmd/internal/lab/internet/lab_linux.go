@@ -48,6 +48,7 @@ func RunLab(ctx context.Context, stderr io.Writer, args ...string) error {
 	}
 	cmd.Env = append(cmd.Env, "GOMAXPROCS=1") // idle threads would spin, and take the time of other labs
 	Isolate(cmd)
+	cmd.SysProcAttr.Setsid = true // Linux shares the CPU among sessions first, so a busy lab does not stall the others
 	// The kernel ends the child with the thread that started it.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
