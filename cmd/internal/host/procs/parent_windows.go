@@ -2,4 +2,4 @@ package procs
 
 import "syscall"
 
-func ownGroup() *syscall.SysProcAttr { return nil } // tests are only compiled there
+func ownGroup(bool) *syscall.SysProcAttr { return nil } // tests are only compiled there

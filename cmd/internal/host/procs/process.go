@@ -39,6 +39,9 @@ type Command struct {
 	Env  []string  // "KEY=value", added to the environment of the caller
 	Dir  string    // working directory; "": that of the caller
 	Tee  io.Writer // receives a copy of standard output and standard error; may be nil
+
+	// OwnShare makes it a session on Linux, which shares the CPU among sessions first. Busy processes of the caller then do not stall it.
+	OwnShare bool
 }
 
 // Process is a running or finished process.
@@ -60,7 +63,7 @@ func Start(c Command) (*Process, error) {
 	p.cmd.Stdout = &p.tail
 	p.cmd.Stderr = &p.tail
 	p.cmd.WaitDelay = 2 * time.Second // in case grandchildren keep the output open
-	p.cmd.SysProcAttr = ownGroup()
+	p.cmd.SysProcAttr = ownGroup(c.OwnShare)
 
 	started := make(chan error)
 	go p.run(started)

@@ -8,8 +8,8 @@ import (
 )
 
 // ownGroup gives a process a group of its own. The kernel kills it when the thread that started it ends.
-func ownGroup() *syscall.SysProcAttr {
-	return &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+func ownGroup(asSession bool) *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Setpgid: !asSession, Setsid: asSession, Pdeathsig: syscall.SIGKILL}
 }
 
 // reserved keeps the listeners below, which end with the process.

@@ -11,16 +11,18 @@ import (
 type bulkJob struct {
 	name, about string
 	do          func(w *world, devices []vl1.Address)
+	hasPolicy   bool // before it
 	admits      bool // the crowd waits for it
 	shutsOut    bool // it also takes [world.others] out of the network
 	onlyRootd   bool
+	interrupts  bool // see [lostToFirstPolicy]
 }
 
 var bulkJobs = []bulkJob{
 	{name: "import", about: "%d devices are imported", admits: true, do: func(w *world, _ []vl1.Address) {
 		w.root.admit(w.network, w.crowdEntries())
 	}},
-	{name: "policy", about: "%d devices get a new policy", do: func(w *world, _ []vl1.Address) { w.root.restrict() }},
+	{name: "policy", about: "%d devices get a new policy", hasPolicy: true, do: setPolicy},
 	{name: "block", about: "%d devices are blocked", shutsOut: true, do: func(w *world, all []vl1.Address) { w.root.block(all) }},
 	{name: "forget", about: "%d devices are forgotten", shutsOut: true, do: func(w *world, all []vl1.Address) { w.root.forget(all) }},
 	{name: "expiry", about: "the access of %d devices ends", shutsOut: true, onlyRootd: true, do: func(w *world, all []vl1.Address) {
@@ -29,6 +31,10 @@ var bulkJobs = []bulkJob{
 		w.sleep(after)
 	}},
 }
+
+var firstPolicy = bulkJob{do: setPolicy, interrupts: true}
+
+func setPolicy(w *world, _ []vl1.Address) { w.root.restrict(10) }
 
 // bulkPeriod is how long the bystanders are watched after the command. Each of them asks for its configuration once in that time.
 const bulkPeriod = time.Minute
@@ -42,6 +48,9 @@ func (job bulkJob) measure(w *world) {
 	devices = slices.Insert(devices, len(devices)/2, addressesOf(w.others)...)
 	if !job.admits {
 		w.root.admit(w.network, w.crowdEntries())
+	}
+	if job.hasPolicy {
+		w.root.restrict(1)
 	}
 	w.startCrowd()
 	direct := w.connectAll()
@@ -60,7 +69,11 @@ func (job bulkJob) measure(w *world) {
 	job.do(w, devices)
 	done := time.Now()
 	period := done.Sub(began) + bulkPeriod
-	w.record(lostPings, func(i int, _ *device) float64 {
+	lost := lostPings
+	if job.interrupts {
+		lost = lostToFirstPolicy
+	}
+	w.record(lost, func(i int, _ *device) float64 {
 		return min(never, direct[i].lost(began, period)+relayed[i].lost(began, period))
 	})
 	w.record(packets, func(i int, d *device) float64 {

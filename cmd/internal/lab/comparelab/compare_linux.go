@@ -58,6 +58,9 @@ func (o *options) runSituations(ctx context.Context) ([]outcome, error) {
 	for i := range o.situations {
 		s := &o.situations[i]
 		weight := int64(min(o.jobs, 1+s.crowd/1000))
+		if s.runsAlone {
+			weight = int64(o.jobs)
+		}
 		if jobs.Acquire(ctx, weight) != nil {
 			break
 		}

@@ -35,6 +35,7 @@ func (w *world) addDevice(name, program string, l link, host byte) *device {
 		d.Home, err = internet.AddHome(w.ctx, w.addSite(name), l.nat, !l.noIPv4, l.ipv6)
 	}
 	w.must(err)
+	d.OwnShares = true
 	if l.mtu != 0 {
 		w.must(d.Narrow(w.ctx, l.mtu, !l.noICMP))
 	}

@@ -30,8 +30,8 @@ type root interface {
 	admit(network vl2.NetworkID, devices []entry)
 	block(devices []vl1.Address)
 	forget(devices []vl1.Address)
-	// restrict gives the first network rules that allow only pings and ten TCP ports.
-	restrict()
+	// restrict gives the first network rules that allow only pings and so many TCP ports.
+	restrict(ports int)
 
 	// running returns how many devices the root has heard from.
 	running() int

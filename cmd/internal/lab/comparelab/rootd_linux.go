@@ -125,9 +125,9 @@ func (r *rootd) expire(devices []vl1.Address, after time.Duration) {
 	r.changeDevices("authorize", devices, "--for", after.String())
 }
 
-func (r *rootd) restrict() {
+func (r *rootd) restrict(ports int) {
 	policy := "everybody reaches everybody on ping\n"
-	for port := range allowedPorts {
+	for port := range ports {
 		policy += fmt.Sprintf("everybody reaches everybody on tcp/%d\n", allowedPort(port))
 	}
 	r.must(r.ctl(0, policy, "network", "rules", "set", r.network.String(), "-", "--yes"))

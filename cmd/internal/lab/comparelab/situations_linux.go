@@ -16,6 +16,7 @@ type situation struct {
 	run func(*world) // starts with a root that has an empty network, and no client that runs
 
 	mayFail   bool // no root can help in all of it
+	runsAlone bool // it creates many interfaces, and all namespaces share the lock for that
 	onlyRootd bool // ZeroTier's controller lacks the feature, or cannot serve so many devices on a small machine
 }
 
@@ -33,7 +34,11 @@ var (
 	notDirect   = measure{"stays relayed", 0, 0}
 	missed      = measure{"missed devices", 0, 0}
 	packets     = measure{"other packets", 200, 0}
-	cpuTime     = measure{"CPU time, s", 4, 1}
+
+	// In a minute, a client checks about 1,000 revocations, and a slow one needs 13 ms for each.
+	cpuTime = measure{"CPU time, s", 15, 1}
+	// A device that has a policy refuses one that has none yet. The limit is six seconds of two pings: the time of a push to all.
+	lostToFirstPolicy = measure{"lost pings", 60, 0}
 )
 
 func situations() []situation {
@@ -98,7 +103,7 @@ func changesAndOutages() []situation {
 		{name: "client-restart", about: "a relayed client restarts", run: (*world).restartClient, layout: relayed},
 		{name: "root-restart", about: "the root restarts under relayed devices", run: (*world).restartRoot, layout: relayed},
 		{name: "uplink-outage", about: "the server's uplink is down for 70 s", run: (*world).cutUplink, layout: relayed},
-		{name: "networks-60", about: "a device joins 60 networks at once", run: (*world).joinMany},
+		{name: "networks-60", about: "a device joins 60 networks at once", run: (*world).joinMany, runsAlone: true},
 	}
 }
 
@@ -133,5 +138,8 @@ func bulkWork() (all []situation) {
 			})
 		}
 	}
-	return all
+	return append(all, situation{
+		name: "first-policy-10000", about: "10000 devices get their first policy", run: firstPolicy.measure,
+		layout: layout{crowd: 10_000, hasFar: true}, onlyRootd: true,
+	})
 }

@@ -146,6 +146,7 @@ func (w *world) build() {
 func (w *world) addSite(name string) *internet.Site {
 	site, err := w.internet.AddSite(w.ctx, name, place, place)
 	w.must(err)
+	site.OwnShares = true
 	return site
 }
 

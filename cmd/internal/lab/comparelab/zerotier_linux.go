@@ -61,11 +61,11 @@ func (z *zeroTierRoot) forget(devices []vl1.Address) {
 	}
 }
 
-func (z *zeroTierRoot) restrict() {
+func (z *zeroTierRoot) restrict(ports int) {
 	const arp, icmp = 0x0806, 1
 	accept := object{"type": "ACTION_ACCEPT"}
 	rules := []object{{"type": "MATCH_ETHERTYPE", "etherType": arp}, accept, {"type": "MATCH_IP_PROTOCOL", "ipProtocol": icmp}, accept}
-	for port := range allowedPorts {
+	for port := range ports {
 		rules = append(rules, matchPort(allowedPort(port)), accept)
 	}
 	z.changeNetwork(object{"rules": rules})
@@ -81,8 +81,6 @@ func (w *world) peersOf(n *zerotier.Node) (peers []peer) {
 	w.must(n.Call(w.ctx, http.MethodGet, "/peer", "", &peers))
 	return peers
 }
-
-const allowedPorts = 10
 
 func allowedPort(i int) int { return 8000 + 10*i }
 

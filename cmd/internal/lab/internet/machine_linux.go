@@ -60,6 +60,7 @@ func Enter() error {
 // Machine is a network namespace.
 type Machine struct {
 	Name      string
+	OwnShares bool // of the CPU, for the programs that it starts: see [procs.Command]
 	namespace *os.File
 
 	holder *procs.Process // keeps the other namespaces of a container; nil: it has none
@@ -189,7 +190,7 @@ func (m *Machine) Sysctl(name string, value int) error {
 
 // Command returns a command that runs a program on the machine.
 func (m *Machine) Command(program string, args ...string) procs.Command {
-	return procs.Command{Path: "nsenter", Args: slices.Concat(m.enter, []string{"--net=" + m.Path(), program}, args)}
+	return procs.Command{Path: "nsenter", Args: slices.Concat(m.enter, []string{"--net=" + m.Path(), program}, args), OwnShare: m.OwnShares}
 }
 
 // Start starts a program on the machine. log may be nil.
