@@ -21,7 +21,7 @@ const (
 	revokeEvery = 1200
 	// maxRevocations fit into one packet.
 	maxRevocations = 60
-	// bulkRevocations go into each further packet of a large change: see [revocations.roundSize].
+	// bulkRevocations go into each packet of a large change: see [roundSize].
 	bulkRevocations = 20
 	// routineReminders fit into one datagram. If a network has more, they take turns.
 	routineReminders = 9
@@ -156,7 +156,7 @@ func (l *revocations) nextRound(nowMS int64) (round []*revocation) {
 		return nil
 	}
 	top := l.unsent[end-1].rank
-	first := max(firstAbove(l.unsent, top-1), end-l.roundSize(top, nowMS))
+	first := max(firstAbove(l.unsent, top-1), end-roundSize(top))
 	round, _ = takePacket(l.unsent[first:end])
 	l.unsent, l.sentMS[top] = slices.Delete(l.unsent, first, end), nowMS
 	l.noteRound(nowMS, round)
@@ -165,17 +165,17 @@ func (l *revocations) nextRound(nowMS int64) (round []*revocation) {
 
 // roundSize returns how many revocations of a rank a round may have. A client forwards no packets while it checks their signatures, and
 // a slow one needs most of a second for a full packet.
-func (l *revocations) roundSize(k rank, nowMS int64) int {
-	switch {
-	case k == rankOffline:
+func roundSize(k rank) int {
+	if k == rankOffline {
 		return routineReminders
-	case k == rankOnline && nowMS < l.bulkUntilMS:
+	}
+	if k == rankOnline {
 		return bulkRevocations
 	}
 	return maxRevocations
 }
 
-// noteRound detects bulk work, and decides whether devices may pass a round on. A client passes a revocation on to all devices that it has
+// noteRound decides whether devices may pass a round on. A client passes a revocation on to all devices that it has
 // heard of, including those that were revoked before, and looks each of them up. So n revocations would cost each device n² packets.
 //
 // A small change spreads also during a large one, and also if all members seem to be up. A member may have been cut off a moment ago, and
@@ -183,9 +183,9 @@ func (l *revocations) roundSize(k rank, nowMS int64) int {
 func (l *revocations) noteRound(nowMS int64, round []*revocation) {
 	switch {
 	case round[0].rank != rankSingle:
-		l.bulkUntilMS = nowMS + bulkLasts
+		// Bulk work never spreads.
 	case !l.spread.Take(nowMS, len(round), spreadRate, fewDevices):
-		l.bulkUntilMS, l.scriptUntilMS = nowMS+bulkLasts, nowMS+bulkLasts
+		l.scriptUntilMS = nowMS + bulkLasts
 	case nowMS >= l.scriptUntilMS:
 		for _, r := range round {
 			r.spreadUntilMS = nowMS + spreadsFor

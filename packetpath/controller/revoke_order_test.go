@@ -111,11 +111,11 @@ func TestFastScriptIsBulkWork(t *testing.T) {
 
 func TestRoundsOfRunningDevices(t *testing.T) {
 	s := shutOut{}
-	for a := range vl1.Address(100) {
+	for a := range vl1.Address(60) { // the manual promises that so many are out within 3 s
 		s.add(1, a+1, 1, 0)
 	}
 	s.rank(func(*revocation) rank { return rankOnline })
-	for i, want := range []int{maxRevocations, bulkRevocations, bulkRevocations, 0} {
+	for i, want := range []int{bulkRevocations, bulkRevocations, bulkRevocations, 0} {
 		if got := len(s[1].nextRound(someTimeMS + int64(i)*revokeEvery)); got != want {
 			t.Errorf("round %d has %d revocations, want %d", i, got, want)
 		}

@@ -35,8 +35,7 @@ type revocations struct {
 	askedMS    int64
 	turns      [2]int // of the next reminder among the urgent revocations, and among the others
 
-	spread      packetpath.Bucket // see [revocations.noteRound]
-	bulkUntilMS int64
+	spread packetpath.Bucket // see [revocations.noteRound]
 	// scriptUntilMS is the time until which no revocation spreads, because too many small changes have followed each other.
 	scriptUntilMS int64
 

@@ -147,7 +147,7 @@ type PeersConfig struct {
 // LimitsConfig limits the work that one client can cause. A burst is how many may arrive at once.
 type LimitsConfig struct {
 	NewIdentityRate   float64       `key:"new_identity_rate" default:"10" limits:"0.01..1000000" help:"HELLOs of unknown identities, per second and IPv4 /24 or IPv6 /48."`
-	NewIdentityBurst  int           `key:"new_identity_burst" default:"100" limits:"1..1000000" help:"Burst."`
+	NewIdentityBurst  int           `key:"new_identity_burst" default:"300" limits:"1..1000000" help:"Burst."`
 	RekeyRate         float64       `key:"rekey_rate" default:"500" limits:"0.1..1000000" help:"Key agreements with known devices, per second and IPv4 /24 or IPv6 /48."`
 	RekeyBurst        int           `key:"rekey_burst" default:"5000" limits:"1..1000000" help:"Burst."`
 	ValidationWorkers int           `key:"validation_workers" default:"0" limits:"0..1024" help:"Goroutines that validate new identities. 0: half the CPUs."`

@@ -78,7 +78,12 @@ func (w *world) recordChange(afterwards func()) {
 }
 
 func (w *world) sendLarge() {
-	w.connectAll()
+	w.admit(0, w.devices)
+	w.partner.start()
+	w.each(func(_ int, d *device) {
+		d.start()
+		d.ping(w.partner, smallPing).secondsToAnswer(time.Now()) // a client that does not get that far fails both measures
+	})
 	w.recordChange(func() {}) // first, because large pings would teach the server the size of the path
 	w.record(lostLarge, func(_ int, d *device) float64 { return d.ping(w.partner, largePing).lost(time.Now(), 25*tick) })
 }

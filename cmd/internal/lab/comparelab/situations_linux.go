@@ -125,7 +125,7 @@ func tools() []situation {
 			name: "broadcast-300", about: "a broadcast to 300 devices, with a multicast limit above that",
 			run: discover(group("10.100.255.255")), layout: layout{hasOthers: true, crowd: 300},
 		},
-		{name: "devices-3000", about: "a monitor in a network of 3,000 devices", run: (*world).monitor, layout: layout{crowd: 3000}},
+		{name: "devices-3000", about: "a monitor among 3,000 devices", run: (*world).monitor, layout: layout{crowd: 3000}, onlyRootd: true},
 	}
 }
 
