@@ -52,7 +52,7 @@ func (job bulkJob) measure(w *world) {
 	if job.hasPolicy {
 		w.root.restrict(1)
 	}
-	w.startCrowd()
+	w.startCrowd(!job.admits)
 	direct := w.connectAll()
 	relayed, leaving := make([]*pings, len(w.subjects)), make([]*pings, len(w.subjects))
 	w.each(func(i int, d *device) {

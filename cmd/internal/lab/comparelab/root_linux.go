@@ -129,7 +129,12 @@ func (w *world) crowdEntries() []entry {
 }
 
 // startCrowd starts the simulated devices, and waits until the root has heard from them. They ask for the first network once a minute.
-func (w *world) startCrowd() {
+func (w *world) startCrowd(isAdmitted bool) {
+	wanted := w.crowd
+	if !isAdmitted {
+		const listedWaiting = 1000 // by rootd
+		wanted = min(wanted, listedWaiting)
+	}
 	w.must(w.servers[0].IP(w.ctx, "route add local "+crowdSource+" dev wan"))
 	ramp := min(time.Minute, time.Duration(w.crowd)*20*time.Millisecond)
 	_, err := w.servers[0].Start(w.log("crowd"), filepath.Join(w.bin, "rootswarm"), w.swarmArgs(w.crowd, ramp,
@@ -137,7 +142,7 @@ func (w *world) startCrowd() {
 	w.must(err)
 	w.sleep(ramp)
 	w.retry(func() error {
-		if running := w.root.running(); running < w.crowd {
+		if running := w.root.running(); running < wanted {
 			w.sleep(3 * time.Second) // a list of thousands of devices is expensive
 			return fmt.Errorf("set-up: only %d of %d simulated devices run", running, w.crowd)
 		}

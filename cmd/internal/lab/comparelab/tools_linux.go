@@ -98,7 +98,7 @@ func (w *world) monitor() {
 	crowd := w.crowdEntries()
 	w.root.admit(w.network, crowd)
 	w.admit(0, w.devices)
-	w.startCrowd()
+	w.startCrowd(true)
 	w.startPartner()
 	w.recordStart()
 	w.record(missed, func(_ int, d *device) float64 {
@@ -121,7 +121,7 @@ func discover(groups []netip.Addr) func(*world) {
 		if w.crowd > 0 {
 			w.changeNetwork(object{"multicastLimit": 2 * w.crowd})
 			w.root.admit(w.network, w.crowdEntries())
-			w.startCrowd()
+			w.startCrowd(true)
 		}
 		w.startAll()
 		var arrived sync.Map
