@@ -62,6 +62,9 @@ func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 	l.revision = config.Uint("r")
 	l.routes.configure(config)
 	c := l.membership.Certificate()
+	if c == nil { // bulk work has shut it out
+		return
+	}
 	c = c[24*(int(c[2])-7):] // with two times, the second one counts
 	issued := int64(binary.BigEndian.Uint64(c[11:]))
 	if at := int64(config.Uint("ts")); at <= l.configured || issued < l.issued {
