@@ -128,7 +128,8 @@ func TestBulkWorkClosesItsDevices(t *testing.T) {
 				l.changeAt(l.hosts[0], shutOut(single))
 				time.Sleep(outWithin)
 				l.changeAt(l.hosts[0], out...)
-				l.until("the devices have no certificates", time.Second, func() bool { return !slices.ContainsFunc(many, (*laptop).hasCertificate) })
+				areClosed := func() bool { return !slices.ContainsFunc(many, (*laptop).hasCertificate) }
+				l.until("the devices have no certificates", time.Second, areClosed)
 				if !stays.hasCertificate() || !single.hasCertificate() {
 					t.Error("a device that is no part of the bulk work has lost its certificate")
 				}

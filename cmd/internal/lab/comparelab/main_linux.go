@@ -17,8 +17,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/zerotier"
 )
 
-const usage = `comparelab runs real clients against rootd, and against zerotier-one as root and controller. It prints a table, and fails where
-rootd is worse. It needs Linux, ip, nft and nsenter. No packet leaves it.
+const usage = `comparelab runs real clients against rootd, and against zerotier-one as root and controller. It prints a table, and fails
+where rootd is worse. It needs Linux, ip, nft and nsenter. No packet leaves it.
 
 Usage:
   comparelab [flags] ZEROTIER-ONE...    the clients; the last one that has a controller is also the other root
@@ -157,6 +157,7 @@ func (o *options) findPrograms() error {
 
 // args returns the command line of one world.
 func (o *options) args(s *situation, root, dir string) []string {
-	args := []string{"-inside", root, "-only", "^" + s.name + "$", "-dir", dir, "-bin", o.bin, "-relay", o.relay, "-identities", o.identities}
+	args := []string{"-inside", root, "-only", "^" + s.name + "$", "-dir", dir}
+	args = append(args, "-bin", o.bin, "-relay", o.relay, "-identities", o.identities)
 	return append(args, o.clients...)
 }

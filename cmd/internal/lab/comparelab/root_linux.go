@@ -83,7 +83,8 @@ func (w *world) startRoot() {
 // createNetwork creates the network with an index, and returns its ID.
 func (w *world) createNetwork(index int) vl2.NetworkID {
 	id := w.network + vl2.NetworkID(index)
-	settings := object{"name": fmt.Sprint("lab", index), "private": true, "enableBroadcast": true, "routes": []object{{"target": subnet(index)}}}
+	routes := []object{{"target": subnet(index)}}
+	settings := object{"name": fmt.Sprint("lab", index), "private": true, "enableBroadcast": true, "routes": routes}
 	w.retry(func() error { return w.post("/controller/network/"+id.String(), settings) })
 	return id
 }

@@ -78,7 +78,7 @@ func addressesAndNATs() []situation {
 		{name: "nat-double", about: "an ordinary NAT behind a strict one", run: meet, layout: layout{subject: link{nat: internet.Double}}},
 		{name: "carrier-hairpin", about: "two homes behind one carrier's NAT", run: meet, layout: layout{carrier: true, hairpin: true}},
 		{name: "carrier-no-hairpin", about: "the same without a hairpin", run: meet, layout: layout{carrier: true}},
-		{name: "ipv6-to-ipv4", about: "two devices of different families", run: meet, layout: layout{subject: link{ipv6: true, noIPv4: true}}},
+		{name: "ipv6-to-ipv4", about: "devices of different families", run: meet, layout: layout{subject: link{ipv6: true, noIPv4: true}}},
 		{name: "second-address", about: "the planet names the server's second address", run: meet, layout: layout{secondAddress: true}},
 		{name: "office", about: "50 new devices start behind one address", run: (*world).openOffice, layout: layout{carrier: true}},
 		{

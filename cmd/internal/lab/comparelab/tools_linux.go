@@ -92,7 +92,7 @@ func sweep(addresses int, pause time.Duration) func(*world) {
 	}
 }
 
-// monitor sends a frame to each device of the crowd, and counts those whose identity the client then lacks. Simulated devices do not answer.
+// monitor sends a frame to each device of the crowd, and counts those whose identity the client then lacks. They do not answer.
 func (w *world) monitor() {
 	const tries, pause = 2, 10 * time.Millisecond
 	crowd := w.crowdEntries()

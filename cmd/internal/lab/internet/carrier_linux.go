@@ -43,7 +43,10 @@ func (c *Carrier) AddHome(ctx context.Context, name string) (*Home, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = router.IP(ctx, "link set wan up", fmt.Sprintf("address add %v/24 dev wan", gateway.Next()), "route add default via "+gateway.String())
+	err = router.IP(ctx,
+		"link set wan up",
+		fmt.Sprintf("address add %v/24 dev wan", gateway.Next()),
+		fmt.Sprintf("route add default via %v", gateway))
 	if err != nil {
 		return nil, err
 	}
