@@ -5,7 +5,6 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/netip"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -44,6 +43,10 @@ type Network struct {
 	sent  uint64                     // datagrams so far
 	cuts  map[[2]netip.Addr]struct{} // both directions of every cut pair
 	port  uint16                     // last port chosen for port 0
+	began time.Time                  // see now
+	spare spareDatagrams
+
+	mostBuffer int // bytes; 0: no limit
 }
 
 const (
@@ -75,6 +78,18 @@ func (n *Network) SetSink(f SinkFunc) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.sink = f
+}
+
+// LimitBuffers makes the receive buffers of all present and future sockets at most some bytes large.
+func (n *Network) LimitBuffers(bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mostBuffer = bytes
+	for _, socks := range n.socks {
+		for _, s := range socks {
+			s.limitBuffer(bytes)
+		}
+	}
 }
 
 // Inject sends a datagram from an address that needs no socket.
@@ -142,8 +157,17 @@ func (n *Network) Listen(addr netip.AddrPort, o udp.Options) (udp.Conn, error) {
 	if o.RecvBuffer > 0 {
 		s.limit = max(1, o.RecvBuffer/memDatagram)
 	}
+	s.limitBuffer(n.mostBuffer)
 	n.socks[addr] = append(n.socks[addr], s)
 	return s.open(), nil
+}
+
+// now returns the time since the first call. The network is locked.
+func (n *Network) now() time.Duration {
+	if n.began.IsZero() {
+		n.began = time.Now()
+	}
+	return time.Since(n.began)
 }
 
 // plainAddr converts an address to the form that real sockets report.
@@ -180,7 +204,7 @@ func (n *Network) send(from, to netip.AddrPort, payload []byte) bool {
 	for range 1 + f.Extra {
 		n.sent++
 		if len(socks) > 0 {
-			socks[spread(from, len(socks))].push(&flight{at: time.Now().Add(f.Delay), number: n.sent, from: from, payload: slices.Clone(payload)})
+			socks[spread(from, len(socks))].push(n.spare.get(from, payload), f.Delay)
 		} else if n.sink != nil {
 			n.sink(from, to, payload, f.Delay)
 		}
