@@ -15,7 +15,7 @@ func TestOtherRootReplacesStandby(t *testing.T) {
 	w.now = 1_700_000_000_000
 	for _, c := range []struct {
 		name                                 string
-		sessions                             int64
+		sessions                             int
 		withoutRootd, relaysHere, isAGateway bool
 		percent                              float64 // of the devices, without a standby
 	}{
@@ -27,7 +27,7 @@ func TestOtherRootReplacesStandby(t *testing.T) {
 		{name: "gateways", sessions: 2_500_000, isAGateway: true},
 	} {
 		const devices = 5_000
-		w.root.sessions.count.Store(c.sessions)
+		w.root.sessions.count.Store(int64(c.sessions))
 		w.around = &surroundings{viaKeepsOpen: !c.withoutRootd}
 		percent := 0.0
 		for device := range vl1.Address(devices) {

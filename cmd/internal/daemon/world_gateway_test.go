@@ -69,7 +69,7 @@ func (l *laptop) forward(payload []byte) {
 func (l *laptop) answerARP(frame []byte) {
 	const header, request, reply = "\x08\x06\x00\x01\x08\x00\x06\x04\x00", "\x01", "\x02"
 	arp, isRequest := bytes.CutPrefix(frame, []byte(header+request))
-	if !isRequest {
+	if !isRequest || l.lacksNextHop {
 		return
 	}
 	asker, hop := arp[:10], arp[16:20]

@@ -38,6 +38,7 @@ type laptop struct {
 	revision         uint64        // of the configuration
 	routes           kernelRoutes
 	forwards         bool                                                      // the hosts behind it answer pings
+	lacksNextHop     bool                                                      // it is a gateway that was set up by hand
 	os               string                                                    // as its requests name it; "": they name none
 	watch            func(config vl2.Dictionary, from netip.Addr, isPush bool) // is called before a configuration is applied; may be nil
 }

@@ -482,6 +482,13 @@ func networkStages() map[*problem.Kind]stage {
 			o.pi2.setForwarding(true)
 			o.await(o.pi2, 2*time.Minute)
 		}),
+		problem.GatewayOutdated: causedAlone(func(l *lan) {
+			o := l.office()
+			o.pi2.mu.Lock()
+			o.pi2.lacksNextHop = true
+			o.pi2.mu.Unlock()
+			time.Sleep(2 * time.Minute)
+		}).withoutEvent("an info causes no event"),
 		problem.ServiceTargetDown: injected("members connect to targets through the real network"),
 	}
 }

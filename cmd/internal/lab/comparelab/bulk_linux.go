@@ -15,7 +15,6 @@ type bulkJob struct {
 	admits      bool // the crowd waits for it
 	shutsOut    bool // it also takes [world.others] out of the network
 	onlyRootd   bool
-	interrupts  bool // see [lostToFirstPolicy]
 }
 
 var bulkJobs = []bulkJob{
@@ -32,7 +31,7 @@ var bulkJobs = []bulkJob{
 	}},
 }
 
-var firstPolicy = bulkJob{do: setPolicy, interrupts: true}
+var firstPolicy = bulkJob{do: setPolicy}
 
 func setPolicy(w *world, _ []vl1.Address) { w.root.restrict(10) }
 
@@ -69,11 +68,7 @@ func (job bulkJob) measure(w *world) {
 	job.do(w, devices)
 	done := time.Now()
 	period := done.Sub(began) + bulkPeriod
-	lost := lostPings
-	if job.interrupts {
-		lost = lostToFirstPolicy
-	}
-	w.record(lost, func(i int, _ *device) float64 {
+	w.record(lostPings, func(i int, _ *device) float64 {
 		return min(never, direct[i].lost(began, period)+relayed[i].lost(began, period))
 	})
 	w.record(packets, func(i int, d *device) float64 {

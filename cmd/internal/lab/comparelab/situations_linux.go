@@ -37,8 +37,6 @@ var (
 
 	// In a minute, a client checks about 1,000 revocations, and a slow one needs 13 ms for each.
 	cpuTime = measure{"CPU time, s", 15, 1}
-	// A device that has a policy refuses one that has none yet. The limit is six seconds of two pings: the time of a push to all.
-	lostToFirstPolicy = measure{"lost pings", 60, 0}
 )
 
 func situations() []situation {
