@@ -72,7 +72,8 @@ func (c *Failover) knockAtCrowd() (isKnocking bool) {
 	}
 	for len(c.crowd) > 0 && c.mayKnock() {
 		peer := c.crowd[len(c.crowd)-1]
-		if c.crowd = c.crowd[:len(c.crowd)-1]; len(c.crowd) == 0 {
+		c.crowd = c.crowd[:len(c.crowd)-1]
+		if len(c.crowd) == 0 {
 			c.crowd = nil // free the memory
 		}
 		at, s := w.root.standbyPath(peer), w.root.sessions.get(peer)

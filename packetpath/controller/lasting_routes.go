@@ -122,7 +122,8 @@ func (p *routePlan) knowledgeOf(seen *device, hadLastConfigurationHere bool, now
 		stored = nil
 	}
 	var isInDoubt bool
-	if k.routes, isInDoubt = p.knownRoutes(stored); isInDoubt {
+	k.routes, isInDoubt = p.knownRoutes(stored)
+	if isInDoubt {
 		seen.unknownSince.CompareAndSwap(0, now)
 		k.awaitsRequest = now-seen.unknownSince.Load() < patience
 	}

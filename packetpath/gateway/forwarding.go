@@ -217,7 +217,7 @@ func (p *prober) runChecks(k Key, g *probed, isAnswering bool, now time.Time, da
 			if isDue && isConfigured && r.isSuspected() {
 				m.suspected = append(m.suspected, *r)
 			}
-		case r.Kind.isAboutSetup() && seen.Answered:
+		case r.Kind.isAboutSetup() && seen.Answered: // the failure ends at once, and causes no hold-down
 		case seen.Steady:
 			hasRecovered = true
 		default:

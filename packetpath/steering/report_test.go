@@ -26,7 +26,7 @@ func (a slowLog) ProposeOnce(ctx context.Context, c fsm.Command) (fsm.Response, 
 	return fsm.Response{}, ctx.Err()
 }
 
-// TestRoundTripsAreReported: rows that arrive while an entry is in flight do not block the packet path. Those that fit into the queue
+// TestRoundTripsAreReported: rows that arrive while entries are in flight do not block the packet path. Those that fit into the queue
 // follow.
 func TestRoundTripsAreReported(t *testing.T) {
 	a := slowLog{make(chan fsm.Command), make(chan struct{})}
@@ -43,12 +43,20 @@ func TestRoundTripsAreReported(t *testing.T) {
 			t.Errorf("%+v, expected %d µs", c, want)
 		}
 	}
-	p.OfferRoundTrips(row(1))
-	check(1)
-	p.OfferRoundTrips(row(2))
-	p.OfferRoundTrips(row(3)) // no room
-	a.done <- struct{}{}
-	check(2)
+	for rtt := range uint32(roundTripsFlying) {
+		p.OfferRoundTrips(row(1 + rtt))
+		check(1 + rtt)
+	}
+	for rtt := range uint32(roundTripsFlying + 1) { // the last one finds no room
+		p.OfferRoundTrips(row(100 + rtt))
+	}
+	for rtt := range uint32(roundTripsFlying) {
+		a.done <- struct{}{}
+		check(100 + rtt)
+	}
+	if len(p.rtts) != 0 {
+		t.Error("more rows have waited than the queue holds")
+	}
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -286,7 +286,7 @@ func (d *diagnosis) behindGateway(seen Seen) *cause {
 		c.kind = admin.CauseFirewall
 		c.finding = fmt.Sprintf("%s is an address of the gateway %s itself, whose firewall drops %s to it", d.flow.Dest, d.receiver, d.Traffic)
 		c.hint = fmt.Sprintf("a gateway closes its own addresses; use %s, or run this invitation on it to open the address", d.flow.Hop)
-		c.command = d.command(fmt.Sprintf("invite NETWORK --gateway %s/32", d.flow.Dest))
+		c.command = d.command("invite NETWORK --gateway %s/32", d.flow.Dest)
 	case seen.Has(Rejected):
 		c.kind, c.hint = admin.CauseFirewall, "allow it on the gateway and on the host"
 		c.finding = fmt.Sprintf("a firewall on the gateway %s or behind it rejects %s to %s", d.receiver, d.Traffic, d.flow.Dest)

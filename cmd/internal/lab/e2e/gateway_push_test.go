@@ -28,7 +28,8 @@ func TestGatewaySwitchOfManyUsers(t *testing.T) {
 	for _, gateways := range []string{"pc0 else pc1", "pc1 else pc0", "pc0 else pc1", "pc1 else pc0"} { // the first one adds the route
 		change := &admin.Change{ID: n.ID, Add: new(admin.NetworkItems)}
 		change.Mark(&change.Add)
-		if _, change.Add.GatewayRoutes, err = admin.ParseRoutes("internet through " + gateways); err != nil {
+		_, change.Add.GatewayRoutes, err = admin.ParseRoutes("internet through " + gateways)
+		if err != nil {
 			t.Fatal(err)
 		}
 		const pushes = "rootd_network_push_seconds_count" // it counts the first push of a change, and not its repetition
