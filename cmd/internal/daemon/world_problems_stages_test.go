@@ -488,7 +488,7 @@ func networkStages() map[*problem.Kind]stage {
 			o.pi2.lacksNextHop = true
 			o.pi2.mu.Unlock()
 			time.Sleep(2 * time.Minute)
-		}).withoutEvent("an info causes no event"),
+		}),
 		problem.ServiceTargetDown: injected("members connect to targets through the real network"),
 	}
 }

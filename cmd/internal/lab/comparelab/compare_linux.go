@@ -41,7 +41,8 @@ func compareAll(ctx context.Context, o *options) (err error) {
 		err = report(os.Stdout, outcomes)
 	}
 	if o.controller == "" {
-		fmt.Println("warning: no client has a controller, so rootd was compared only with fixed limits; name a zerotier-one before 1.16")
+		fmt.Fprintln(os.Stderr,
+			"warning: no client has a controller, so rootd was compared only with fixed limits; name a zerotier-one before 1.16")
 	}
 	if temporary && (err == nil || errors.Is(err, internet.ErrUnsupported)) {
 		return errors.Join(err, os.RemoveAll(o.out))

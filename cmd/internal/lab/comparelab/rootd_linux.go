@@ -126,11 +126,12 @@ func (r *rootd) expire(devices []vl1.Address, after time.Duration) {
 }
 
 func (r *rootd) restrict(ports int) {
-	policy := "everybody reaches everybody on ping\n"
+	var policy strings.Builder
+	policy.WriteString("everybody reaches everybody on ping\n")
 	for port := range ports {
-		policy += fmt.Sprintf("everybody reaches everybody on tcp/%d\n", allowedPort(port))
+		fmt.Fprintf(&policy, "everybody reaches everybody on tcp/%d\n", allowedPort(port))
 	}
-	r.must(r.ctl(0, policy, "network", "rules", "set", r.network.String(), "-", "--yes"))
+	r.must(r.ctl(0, policy.String(), "network", "rules", "set", r.network.String(), "-", "--yes"))
 }
 
 func (r *rootd) running() (online int) {
