@@ -199,12 +199,13 @@ func (s *Steering) undrain(ctx context.Context, id table.MemberID) {
 	}
 }
 
-// OnDrainBeforeStop sets a function that learns, about once a second, how many peers a member that stops has left. Call it before
-// [Steering.DrainBeforeStop].
-func (s *Steering) OnDrainBeforeStop(report func(left, total int)) { s.reportDrain = report }
-
 // DrainBeforeStop hands off this member's peers, until that has made no progress for a limit. A limit of 0 hands off none.
 func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
+	s.DrainAndReport(ctx, limit, func(int, int) {})
+}
+
+// DrainAndReport is [Steering.DrainBeforeStop] with a function that learns, about once a second, how many peers are left.
+func (s *Steering) DrainAndReport(ctx context.Context, limit time.Duration, report func(left, total int)) {
 	const reportEvery, logEvery = time.Second, 5 * time.Second
 	id, state := s.cluster.ID(), s.cluster.View().State()
 	self, ok := state.Member(id)
@@ -222,9 +223,9 @@ func (s *Steering) DrainBeforeStop(ctx context.Context, limit time.Duration) {
 	progress, reported, logged := wait.Progress{Patience: limit}, time.Time{}, began
 	left := progress.Await(ctx, lookEvery, func() (int, bool) {
 		left := s.root.Staying()
-		if s.reportDrain != nil && time.Since(reported) >= reportEvery {
+		if time.Since(reported) >= reportEvery {
 			reported = time.Now()
-			s.reportDrain(left, before)
+			report(left, before)
 		}
 		if time.Since(logged) >= logEvery {
 			logged = time.Now()

@@ -40,8 +40,6 @@ type Steering struct {
 	cluster  *cluster.Cluster
 	dir      *datadir.Dir
 	log      *slog.Logger
-
-	reportDrain func(left, total int) // may be nil
 }
 
 var (

@@ -222,8 +222,7 @@ func (m *member) condition() string {
 // windDown hands clients and leadership to other members.
 func (m *member) windDown(ctx context.Context) {
 	if len(cluster.OthersUp(m.cluster.View().State(), m.cluster.ID())) > 0 {
-		m.steering.OnDrainBeforeStop(m.reportDrain)
-		m.steering.DrainBeforeStop(ctx, m.cfg.Peers.DrainAtStop)
+		m.steering.DrainAndReport(ctx, m.cfg.Peers.DrainAtStop, m.reportDrain)
 		m.cluster.HandOver(ctx)
 	}
 }
