@@ -26,7 +26,7 @@ func (r *review) keepOwnersBlocked() guard.Finding {
 		if d.admits() && !r.namesDevices() && r.hasBlockedOwner(d.is) {
 			if !r.comesBy(guard.Restore) {
 				return refuse(fmt.Sprintf("%s belongs to %s, who is blocked; nothing was changed", d.is.Label(), d.is.Owner),
-					"leave the device unauthorized, give it to somebody else, or first run rootctl person readmit "+d.is.Owner)
+					"leave the device unauthorized, give it to somebody else, or first run rootctl person unblock "+d.is.Owner)
 			}
 			out := network.Device{Network: d.is.Network, Address: d.is.Address}
 			a.changes = append(a.changes, network.DeviceChange{Set: network.DeviceAuthorized | network.DeviceRefuse, To: out})

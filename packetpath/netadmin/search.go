@@ -25,13 +25,15 @@ func (svc *Service) SearchDevices(ctx context.Context, q *admin.DeviceSearch) (*
 	if err := q.Check(); err != nil {
 		return nil, err
 	}
-	rank := byName
-	if q.NeedsDetails() {
-		rank = func(n *network.Entry) ranker { return svc.byDetails(ctx, n, q) }
-	}
-	hits, page, err := searchPage(ctx, svc.view.State().Networks, q, rank)
+	nets := svc.view.State().Networks
+	hits, page, err := searchPage(ctx, nets, q, svc.rankerFor(ctx, q))
 	if err != nil {
 		return nil, err
+	}
+	if wider, dnsName := widerSearch(q); page.Matches == 0 && wider != nil {
+		if hits, page, err = searchPage(ctx, nets, wider, svc.withDNSName(dnsName, svc.rankerFor(ctx, wider))); err != nil {
+			return nil, err
+		}
 	}
 	page.Devices = svc.describeFound(ctx, hits)
 	return page, ctx.Err()
@@ -39,6 +41,56 @@ func (svc *Service) SearchDevices(ctx context.Context, q *admin.DeviceSearch) (*
 
 // ranker returns the sort key of a device in one network, or nil if the device is left out. The next call may overwrite the key.
 type ranker func(*network.Device) []byte
+
+func (svc *Service) rankerFor(ctx context.Context, q *admin.DeviceSearch) func(*network.Entry) ranker {
+	if !q.NeedsDetails() {
+		return byName
+	}
+	return func(n *network.Entry) ranker { return svc.byDetails(ctx, n, q) }
+}
+
+// widerSearch takes the words of a search for a public IP address and a DNS name. It returns nil if no word can be either. The log has
+// neither, so that search is slow, and runs only if the first one finds nothing.
+func widerSearch(q *admin.DeviceSearch) (wider *admin.DeviceSearch, dnsName string) {
+	next := *q
+	var rest []string
+	for word := range strings.FieldsSeq(strings.ToLower(q.Search)) {
+		_, notIP := netip.ParseAddr(word)
+		switch {
+		case notIP == nil && next.PublicIP == "":
+			next.PublicIP = word
+		case notIP != nil && dnsName == "" && strings.ContainsAny(word, ".-") && !strings.Contains(word, "@"):
+			dnsName = strings.TrimSuffix(word, ".")
+		default:
+			rest = append(rest, word)
+		}
+	}
+	if dnsName == "" && next.PublicIP == q.PublicIP {
+		return nil, ""
+	}
+	next.Search = strings.Join(rest, " ")
+	return &next, dnsName
+}
+
+// withDNSName leaves out the devices whose DNS name does not begin with a text, in ASCII or as people read it.
+func (svc *Service) withDNSName(text string, rankIn func(*network.Entry) ranker) func(*network.Entry) ranker {
+	if text == "" {
+		return rankIn
+	}
+	return func(n *network.Entry) ranker {
+		rank := rankIn(n)
+		return func(d *network.Device) []byte {
+			if svc.names == nil {
+				return nil
+			}
+			named := admin.Device{DNSName: svc.names.Name(d.Network, d.Address)}
+			if !strings.HasPrefix(named.DNSName, text) && !strings.HasPrefix(named.DNSNameText(), text) {
+				return nil
+			}
+			return rank(d)
+		}
+	}
+}
 
 // byName ranks all devices, and needs nothing but the log.
 func byName(*network.Entry) ranker {

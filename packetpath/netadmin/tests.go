@@ -33,7 +33,8 @@ func (r *review) checkPoliciesAndTests() guard.Finding {
 			continue
 		}
 		if set&PolicyMeaning != 0 {
-			if err := checkPolicyFits(r.before, r.after, c.id, set&network.NetworkPolicy != 0); err != nil {
+			isSaved := set&network.NetworkPolicy != 0 && !r.comesBy(guard.Invitation) // that only puts in the address of a replacement
+			if err := checkPolicyFits(r.before, r.after, c.id, isSaved); err != nil {
 				return guard.Finding{Refusal: fmt.Errorf("policy: %w", err)}
 			}
 		}

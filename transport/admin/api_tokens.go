@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -12,17 +13,30 @@ type APITokens interface {
 	RevokeAPIToken(ctx context.Context, name string) (*APIToken, error)
 }
 
-// APIToken is the login of a script.
+// APITokenOwners is implemented by a [Source] whose API tokens can belong to people.
+type APITokenOwners interface {
+	GiveAPIToken(ctx context.Context, q *APITokenOwner) (*APIToken, error)
+}
+
+// APITokenOwner is a token and its owner.
+type APITokenOwner struct {
+	Name  string `json:"name"`
+	Owner string `json:"owner" limit:"256"` // "": nobody
+}
+
+// APIToken is the login of a script or a person.
 type APIToken struct {
 	Name    string    `json:"name"`
 	Expires time.Time `json:"expires"`
+	Owner   string    `json:"owner,omitempty"` // blocking this person revokes the token
 	Rights
 }
 
 // APITokenRequest describes the token to make.
 type APITokenRequest struct {
 	Name       string `json:"name"`
-	TTLSeconds uint32 `json:"ttl_seconds,omitempty"` // 0: 90 days
+	TTLSeconds uint32 `json:"ttl_seconds,omitempty"`       // 0: 90 days
+	Owner      string `json:"owner,omitempty" limit:"256"` // it needs feature level 7
 	Rights
 }
 
@@ -38,8 +52,11 @@ var (
 	apiTokens      = plain("GET /v1/api-tokens", "list API tokens", "The tokens of scripts, without their secrets", APITokens.APITokens).in("tokens")
 	createAPIToken = declare("POST /v1/api-tokens", "create API token", "Make a token; only on the unix socket", APITokens.CreateAPIToken)
 	revokeAPIToken = value("DELETE /v1/api-tokens/{name}", "revoke API token {name}", "Revoke a token", APITokens.RevokeAPIToken)
+	giveAPIToken   = declare("PUT /v1/api-tokens/owner", "give API token", "Set the owner of a token; only on the unix socket",
+		APITokenOwners.GiveAPIToken)
 
-	_ APITokens = (*Client)(nil)
+	_ APITokens      = (*Client)(nil)
+	_ APITokenOwners = (*Client)(nil)
 )
 
 // APITokens implements [APITokens].
@@ -59,3 +76,11 @@ func (c *Client) RevokeAPIToken(ctx context.Context, name string) (*APIToken, er
 
 // Detail describes the request for the record of changes.
 func (q *APITokenRequest) Detail() string { return q.Name + ", role " + q.Role }
+
+// GiveAPIToken implements [APITokenOwners].
+func (c *Client) GiveAPIToken(ctx context.Context, q *APITokenOwner) (*APIToken, error) {
+	return giveAPIToken.do(ctx, c, q)
+}
+
+// Detail describes the request for the audit log.
+func (q *APITokenOwner) Detail() string { return q.Name + ", to " + cmp.Or(q.Owner, "nobody") }

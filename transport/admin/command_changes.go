@@ -44,7 +44,8 @@ type CreateCommand struct {
 // InviteCommand makes an invitation.
 type InviteCommand struct {
 	InvitationRequest
-	Named NamedItems `json:"named,omitzero"` // take the place of tags and capabilities
+	Named   NamedItems `json:"named,omitzero"`    // take the place of tags and capabilities
+	Replace string     `json:"replace,omitempty"` // the name or an address of the device for [InvitationTerms.Replaces]
 }
 
 // RevokeCommand revokes an invitation.
@@ -237,6 +238,13 @@ func (r *commandRun) invite(ctx context.Context) error {
 		return err
 	}
 	q.Network, q.DryRun, q.Tags, q.Capabilities = r.Before.ID, q.DryRun || r.q.DryRun, named.Tags, named.Capabilities
+	if text := r.q.Invite.Replace; text != "" {
+		old, err := r.client.findDevice(ctx, r.Before, text)
+		if err != nil {
+			return err
+		}
+		q.Replaces = old.Address
+	}
 	r.Invitation, err = r.client.Invite(ctx, &q)
 	return err
 }

@@ -38,7 +38,7 @@ func (q *DevicesCommand) Mark(fields ...any) { q.Set = mark(q, q.Set, fields) }
 // NamedItems are [DeviceItems] with the names that the network has for tags and capabilities.
 type NamedItems struct {
 	Addresses    []netip.Addr `json:"addresses,omitempty" limit:"30"`
-	Tags         []string     `json:"tags,omitempty" limit:"128"` // such as "role=server"
+	Tags         []string     `json:"tags,omitempty" limit:"128"` // such as "role=server" or "server"
 	Capabilities []string     `json:"capabilities,omitempty" limit:"128"`
 }
 
@@ -56,7 +56,7 @@ func IsUnknownItem(err error) bool {
 }
 
 func (items *NamedItems) parse(n *Network) (*DeviceItems, error) {
-	tags, tagErr := ReadAll(items.Tags, n.ParseTag)
+	tags, tagErr := n.FindTags(items.Tags)
 	capabilities, capabilityErr := ReadAll(items.Capabilities, n.ParseCapability)
 	if err := cmp.Or(tagErr, capabilityErr); err != nil {
 		const hint = "rootctl network rules show prints the names"

@@ -6,6 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // NetworkLookup names a network as an operator types it, and what to show beside it.
@@ -118,6 +123,9 @@ func (c *Client) findDevice(ctx context.Context, n *Network, text string) (found
 		return nil, err
 	}
 	a, err := matchDeviceName(known, text)
+	if ip, notIP := netip.ParseAddr(strings.TrimSpace(text)); notIP == nil && errors.Is(err, ErrNotFound) {
+		a, err = c.holderOf(ctx, n, ip)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -130,6 +138,22 @@ func (c *Client) findDevice(ctx context.Context, n *Network, text string) (found
 		err = &Error{Status: http.StatusNotFound, Why: why, Hint: "rootctl network device list shows them"}
 	}
 	return found, err
+}
+
+// holderOf returns the device that has an IP address in a network.
+func (c *Client) holderOf(ctx context.Context, n *Network, ip netip.Addr) (vl1.Address, error) {
+	page, err := c.SearchDevices(ctx, &DeviceSearch{Network: n.ID, Search: ip.String(), Limit: MaxDevicePage})
+	if err != nil {
+		return 0, err
+	}
+	for i := range page.Devices { // the search also finds notes and public addresses
+		d := &page.Devices[i]
+		if slices.Contains(d.Addresses, ip) || slices.ContainsFunc(d.IPs, func(p netip.Prefix) bool { return p.Addr() == ip }) {
+			return d.Address, nil
+		}
+	}
+	why := fmt.Sprintf("no device of network %s has the IP address %s", cmp.Or(n.Name, n.ID.String()), ip)
+	return 0, &Error{Status: http.StatusNotFound, Why: why, Hint: "for a public address, use rootctl network device list --public-ip"}
 }
 
 func serveNamedDevices(_ *Server, from Networks, q *networkName, w http.ResponseWriter, r *http.Request) error {

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"golang.org/x/net/idna"
 )
 
 // This file has the filters and orders of a [DeviceSearch] that need a described device. rootd applies them to a page, and rootctl to the
@@ -61,15 +63,20 @@ func ParseOwner(text string) string {
 // IsSameOwner reports whether a typed name means the stored owner of a device. The login after the name of an account may be left out.
 func IsSameOwner(stored, typed string) bool {
 	name, _, _ := strings.Cut(stored, " (")
-	if strings.HasPrefix(stored, "id:") { // the case matters in the subject of an account
+	if strings.HasPrefix(stored, accountPrefix) { // the case matters in the subject of an account
 		return typed == stored || typed == name
 	}
-	return strings.EqualFold(stored, typed) || strings.EqualFold(name, typed)
+	return strings.EqualFold(stored, typed) || strings.EqualFold(name, typed) || slices.Equal(PeopleIn(stored), PeopleIn(typed))
 }
 
 // SelectsOwner reports whether the search selects the devices of an owner.
 func (q *DeviceSearch) SelectsOwner(owner string) bool {
-	return q.Owner == "" || q.Owner == NoOwner && owner == "" || IsSameOwner(owner, q.Owner)
+	if q.Owner == "" || owner == "" {
+		return q.Owner == "" || q.Owner == NoOwner
+	}
+	isShared := strings.Count(owner, "@") > 1
+	return IsSameOwner(owner, q.Owner) ||
+		(isShared && slices.ContainsFunc(PeopleIn(owner), func(name string) bool { return IsSameOwner(name, q.Owner) }))
 }
 
 // NeedsDetails reports whether the search has a filter or an order other than by words, owner and name.
@@ -135,6 +142,14 @@ func (d *Device) SystemName() string {
 		return name
 	}
 	return system
+}
+
+// DNSNameText returns the DNS name of the device for people. If it has letters that are not ASCII, the text explains their encoding.
+func (d *Device) DNSNameText() string {
+	if readable, err := idna.Punycode.ToUnicode(d.DNSName); err == nil && readable != d.DNSName {
+		return readable + " (in ASCII: " + d.DNSName + ")"
+	}
+	return d.DNSName
 }
 
 // deviceOrders has a function for each order. It returns bytes that sort ascending, or none if the device lacks the value.

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -38,6 +39,10 @@ type InvitationTerms struct {
 	// MovesFrom is a network of another controller. The invitation then lets no device in: its line moves those that are authorized here
 	// from that network to this one, however many they are. It takes no other terms.
 	MovesFrom vl2.NetworkID `json:"moves_from,omitzero"`
+
+	// Replaces is a device whose name, addresses, rights, owner, routes and watch go to the new one, and which is then blocked. The cluster
+	// fills in Name, Owner and GatewayTo from it. It needs feature level 7.
+	Replaces vl1.Address `json:"replaces,omitzero"`
 }
 
 // InvitationRequest describes the invitation to make.
@@ -73,10 +78,11 @@ type Cascade struct {
 
 // States of an [Invitation].
 const (
-	InvitationOpen    = "open"
-	InvitationUsed    = "used"
-	InvitationExpired = "expired"
-	InvitationRevoked = "revoked"
+	InvitationOpen     = "open"
+	InvitationUsed     = "used"
+	InvitationExpired  = "expired"
+	InvitationRevoked  = "revoked"
+	InvitationObsolete = "obsolete" // the device that it would replace was forgotten, blocked or given away
 )
 
 // NewInvitation has the secret of an invitation in three forms. The cluster cannot show it again.
@@ -127,5 +133,8 @@ func (q *InvitationName) preview() bool    { return q.DryRun }
 
 // Detail describes the request for the record of changes.
 func (q *InvitationRequest) Detail() string {
+	if q.Replaces != 0 {
+		return "network " + q.Network.String() + ", to replace device " + q.Replaces.String()
+	}
 	return "network " + q.Network.String() + ", " + cmp.Or(q.Note, q.Name, "no note")
 }

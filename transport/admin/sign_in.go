@@ -19,7 +19,7 @@ type SignIn interface {
 	SetSignInPolicy(ctx context.Context, p *SignInPolicy) (*SignInStatus, error)
 	SetGroupRole(ctx context.Context, r *GroupRole) (*SignInStatus, error)
 	People(ctx context.Context) ([]Person, error)
-	// BarPerson shuts out all devices of a person, and refuses their sign-ins, or allows these again.
+	// BarPerson blocks a person and ends their [Holdings], or unblocks them. Unblocking brings back none of these but the account.
 	BarPerson(ctx context.Context, q *PersonChange) (*Person, error)
 }
 
@@ -101,7 +101,7 @@ func (s *SignInStatus) narrow(to *Rights) {
 	s.Roles, s.Refusals = []GroupRole{}, nil
 }
 
-// Person is somebody who has signed in, owns a device, or is barred.
+// Person is somebody who has signed in, has a device or a credential, or is blocked.
 type Person struct {
 	Name       string `json:"name"`
 	Devices    int    `json:"devices"`
@@ -111,9 +111,13 @@ type Person struct {
 	Issuer   string    `json:"issuer,omitempty"`
 	Subject  string    `json:"subject,omitempty"`
 	SignedIn time.Time `json:"signed_in,omitzero"` // the last time
+
+	Invitations int       `json:"invitations,omitempty"` // open ones that are for the person
+	Tokens      int       `json:"tokens,omitempty"`      // API tokens and operator certificates
+	Holdings    *Holdings `json:"holdings,omitempty"`    // not in a list
 }
 
-// PersonChange bars a person, or readmits them.
+// PersonChange blocks or unblocks a person.
 type PersonChange struct {
 	Name   string `json:"name" limit:"256"`
 	Barred bool   `json:"barred"`
@@ -131,8 +135,8 @@ var (
 			limit(maxSignIn)
 	setPolicy    = declare("PUT /v1/sign-in/network", "set sign-in", "Set who may sign in to a network", SignIn.SetSignInPolicy).limit(maxSignIn)
 	setGroupRole = declare("PUT /v1/sign-in/role", "set role", "Give a group a role in the console; only on the unix socket", SignIn.SetGroupRole)
-	people       = plain("GET /v1/people", "list people", "Who has signed in, owns a device, or is blocked", SignIn.People).in("people")
-	barPerson    = declare("PUT /v1/people", "change person", "Block all devices of a person, or let them sign in again", SignIn.BarPerson)
+	people       = plain("GET /v1/people", "list people", "Who has signed in, has a device or a token, or is blocked", SignIn.People).in("people")
+	barPerson    = declare("PUT /v1/people", "change person", "Block a person with all that they have, or unblock them", SignIn.BarPerson)
 
 	_ SignIn = (*Client)(nil)
 )
@@ -190,5 +194,5 @@ func (q *PersonChange) Detail() string {
 	if q.Barred {
 		return q.Name + " blocked"
 	}
-	return q.Name + " readmitted"
+	return q.Name + " unblocked"
 }

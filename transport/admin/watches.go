@@ -73,6 +73,47 @@ func (n *Network) FindTag(text string) (DeviceTag, error) {
 	return DeviceTag{}, fmt.Errorf("no tag has the value %q: declare it in the policy, with a line such as %q", text, "tag role is "+text)
 }
 
+// FindTags reads the result of [SplitTags] like [Network.ParseTag]. It also takes a value alone, if only one tag has that value.
+func (n *Network) FindTags(texts []string) ([]DeviceTag, error) {
+	var named []string
+	for _, text := range texts {
+		if _, err := n.ParseTag(text); err == nil {
+			named = append(named, text)
+			continue
+		}
+		separate, err := n.withTagNames(text)
+		if err != nil {
+			return nil, err
+		}
+		named = append(named, separate...)
+	}
+	return ReadAll(named, n.ParseTag)
+}
+
+// withTagNames returns NAME=VALUES for each tag in a text. [SplitTags] takes a value alone for a flag of the tag before it, but it may
+// belong to another tag.
+func (n *Network) withTagNames(text string) (named []string, err error) {
+	position := map[uint32]int{}
+	for word := range strings.SplitSeq(text, ",") {
+		find := n.FindTag
+		if strings.Contains(word, "=") {
+			find = n.ParseTag
+		}
+		t, err := find(word)
+		switch i, isRepeated := position[t.ID]; {
+		case err != nil && strings.Contains(text, "="):
+			return []string{text}, nil // ParseTag has the better error, because it knows the tag
+		case err != nil:
+			return nil, err
+		case isRepeated:
+			named[i] += "," + word
+		default:
+			position[t.ID], named = len(named), append(named, n.TagText(t))
+		}
+	}
+	return named, nil
+}
+
 // hasTag reports whether a device has a value of a tag: as its own, by default, or among its flags.
 func (n *Network) hasTag(d *Device, wanted DeviceTag) bool {
 	var declared NetworkTag

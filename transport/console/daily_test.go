@@ -40,6 +40,12 @@ func (m *member) People(context.Context) ([]admin.Person, error) {
 	return []admin.Person{{Name: "ann", Issuer: m.name}, {Name: m.name, Barred: true}}, nil
 }
 
+func (m *member) ShowPerson(_ context.Context, name string) (*admin.Person, error) {
+	items := []admin.Holding{{Kind: admin.HoldingInvitation, Name: m.name, Network: home, NetworkName: m.name, Detail: m.name}}
+	unowned := []admin.Holding{{Kind: admin.HoldingAPIToken, ID: m.name, Name: m.name}}
+	return &admin.Person{Name: name, Issuer: m.name, Holdings: &admin.Holdings{Items: items, Unowned: unowned}}, nil
+}
+
 func (m *member) SignInStatus(context.Context) (*admin.SignInStatus, error) {
 	return &admin.SignInStatus{Refusals: []admin.ChangeRecord{{What: m.name}}}, nil
 }

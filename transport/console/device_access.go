@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -20,8 +21,21 @@ type deviceData struct {
 	Peer    *admin.Peer // nil: the root does not know it, or the session may not see it
 }
 
+// TagForm returns the pickers for the tags of the device.
+func (d *deviceData) TagForm(sent url.Values) *tagForm {
+	return newTagForm([]admin.Network{*d.Network}, d.Device.Tags, sent)
+}
+
+// CanReplace reports whether the device has, or had, an access that a new one could take over.
+func (d *deviceData) CanReplace() bool {
+	return !d.Public && (d.Device.Authorized || d.Device.State() == admin.DeviceBlocked)
+}
+
+// nameOfDevice returns what messages call a device.
+func nameOfDevice(d *admin.Device) string { return cmp.Or(d.Name, d.Address.String()) }
+
 // Title returns the name of the device.
-func (d *deviceData) Title() string { return cmp.Or(d.Device.Name, d.Device.Address.String()) }
+func (d *deviceData) Title() string { return nameOfDevice(d.Device) }
 
 // networkDevice is the page of a device in a network: its connection, its settings, and why it has access.
 func networkDevice() *page {
@@ -91,7 +105,7 @@ func authorizeFor(q *request, n *admin.Network, d *admin.Device) (string, error)
 	if seconds != 0 || !d.Until.IsZero() { // older members refuse this setting
 		c.Mark(&c.ForSeconds)
 	}
-	done := d.Address.String() + " authorized"
+	done := nameOfDevice(d) + " authorized"
 	if seconds != 0 {
 		done += " for " + duration(seconds)
 	}
@@ -101,12 +115,12 @@ func authorizeFor(q *request, n *admin.Network, d *admin.Device) (string, error)
 func shutOutDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	c := admin.DeviceChange{Address: d.Address}
 	block(&c)
-	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, d.Address.String()+" blocked")
+	return q.saveDevices(&admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{c}}, nameOfDevice(d)+" blocked")
 }
 
 func saveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	f := q.PostForm
-	// The form has all settings. Without the revision, a page that was open for long would undo later changes, such as a deauthorization.
+	// The form has all settings. Without the revision, a page that was open for long would undo later changes, such as a block.
 	c := admin.DeviceChange{Address: d.Address, Owner: admin.ParseOwner(f.Get("owner"))}
 	c.Revision, _ = strconv.ParseUint(f.Get("revision"), 10, 64) // 0: any
 	c.Mark(&c.Name, &c.Bridge, &c.NoAutoAssign, &c.Addresses, &c.Tags, &c.Capabilities)
@@ -114,7 +128,7 @@ func saveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	c.Authorized, c.Bridge, c.NoAutoAssign = f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
 	var addressesErr, tagsErr, capabilitiesErr, watchErr error
 	c.Addresses, addressesErr = admin.ReadAll(admin.SplitWords(f.Get("addresses")), admin.ParseIP)
-	c.Tags, tagsErr = readTags(n, f, "tags")
+	c.Tags, tagsErr = readTagForm(n, f)
 	c.Capabilities, capabilitiesErr = admin.ReadAll(admin.SplitWords(f.Get("capabilities")), n.ParseCapability)
 	c.WatchSeconds, watchErr = readSeconds(f, "watch")
 	if err := errors.Join(inField("addresses", addressesErr), tagsErr, inField("capabilities", capabilitiesErr), watchErr); err != nil {

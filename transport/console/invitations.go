@@ -3,11 +3,13 @@ package console
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -35,8 +37,8 @@ func (d *invitationData) Title() string {
 	return d.networkData.Title()
 }
 
-// DeclaredTags returns the tags that an invitation can give.
-func (d *invitationData) DeclaredTags() []string { return declaredTags(d.Networks...) }
+// TagForm returns the pickers for the tags that an invitation can give.
+func (d *invitationData) TagForm(sent url.Values) *tagForm { return newTagForm(d.Networks, nil, sent) }
 
 // networkInvitations is the page behind "Add device".
 func networkInvitations() *page {
@@ -117,15 +119,18 @@ func invite(q *request, n *admin.Network) (string, error) {
 	r.Name, r.Ephemeral = strings.TrimSpace(f.Get("name")), f.Has("ephemeral")
 	r.Owner = admin.ParseOwner(f.Get("owner"))
 	r.SiteToSite, r.NoMasquerade, r.SameLAN = f.Has("site-to-site"), f.Has("no-masquerade"), f.Has("same-lan")
-	var usesErr, ttlErr, forErr, tagsErr, gatewayErr error
+	var usesErr, ttlErr, forErr, tagsErr, gatewayErr, replacesErr error
+	if f.Has("replaces") {
+		r.Replaces, replacesErr = vl1.ParseAddress(f.Get("replaces"))
+	}
 	if r.Uses, usesErr = strconv.Atoi(strings.TrimSpace(f.Get("uses"))); usesErr != nil || r.Uses < 1 {
 		usesErr = inField("uses", errors.New("the number of devices must be 1 or more"))
 	}
 	r.TTLSeconds, ttlErr = readSeconds(f, "ttl")
 	r.ForSeconds, forErr = readSeconds(f, "for")
-	r.Tags, tagsErr = readTags(n, f, "tags")
+	r.Tags, tagsErr = readTagForm(n, f)
 	r.GatewayTo, gatewayErr = admin.ReadAll(admin.SplitWords(f.Get("gateway")), admin.ParseRange)
-	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr, inField("gateway", gatewayErr)); err != nil {
+	if err := errors.Join(usesErr, ttlErr, forErr, tagsErr, replacesErr, inField("gateway", gatewayErr)); err != nil {
 		return "", badInput(err)
 	}
 	source, err := optional[admin.Invitations](q)

@@ -1,7 +1,8 @@
 package console
 
 import (
-	"net/http"
+	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,11 +19,11 @@ type peopleData struct {
 	SignIn  *admin.SignInStatus
 }
 
-// peopleList is the page with those who have signed in, own a device, or are shut out.
+// peopleList is the page with those who have signed in, have a device or a credential, or are blocked.
 func peopleList() *page {
 	return &page{
 		path: "/people", template: "people.html", title: "People", tab: "/people", show: showPeople,
-		manual: "sign-in.md",
+		manual: "people.md",
 	}
 }
 
@@ -37,6 +38,9 @@ func showPeople(q *request) (any, error) {
 	}
 	d := &peopleData{Search: strings.TrimSpace(q.FormValue("search"))}
 	wanted := strings.ToLower(d.Search)
+	if name, err := admin.ParsePerson(d.Search); err == nil { // it may have been pasted
+		wanted = strings.ToLower(name)
+	}
 	all = slices.DeleteFunc(all, func(p admin.Person) bool { return !strings.Contains(strings.ToLower(p.Name), wanted) })
 	skip, _ := strconv.Atoi(q.FormValue("skip")) // 0 on the first page
 	skip = min(max(skip, 0), len(all))
@@ -48,7 +52,23 @@ func showPeople(q *request) (any, error) {
 	return d, err
 }
 
-// personData is a person, with their devices and what they have made.
+// suggestPeople returns the names for the fields of owners. A session for some networks must not learn of the people in others.
+func (q *request) suggestPeople() (names []string) {
+	const most = 2000
+	source, err := optional[admin.SignIn](q)
+	if err != nil || q.session.rights.Limited() || !q.session.rights.Includes(admin.ConsoleNetworks) {
+		return nil
+	}
+	all, _ := source.People(q.Context()) // the form works without suggestions
+	for i := range all {
+		if !all[i].Barred && len(names) < most {
+			names = append(names, all[i].Name)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// personData is a person, with their devices, their credentials and what they have made.
 type personData struct {
 	admin.Person
 	Rows *deviceRows
@@ -58,11 +78,31 @@ type personData struct {
 // Title returns the name of the person.
 func (d *personData) Title() string { return d.Name }
 
-// personDetails is the page to shut a person out.
+// Credentials returns the holdings that are not devices.
+func (d *personData) Credentials() []admin.Holding {
+	return slices.DeleteFunc(slices.Clone(d.Holdings.Items), func(h admin.Holding) bool { return h.Kind == admin.HoldingDevice })
+}
+
+// CanBlock reports whether a block would change anything.
+func (d *personData) CanBlock() bool {
+	return !d.Barred || slices.ContainsFunc(d.Holdings.Items, func(h admin.Holding) bool { return h.State == admin.HoldingActive })
+}
+
+// Noun returns the word for a kind of holding.
+func (*personData) Noun(kind string) string { return nounOf(kind) }
+
+func nounOf(kind string) string {
+	nouns := map[string]string{
+		admin.HoldingAPIToken: "API token", admin.HoldingOperator: "operator certificate", admin.HoldingJoinToken: "join token",
+	}
+	return cmp.Or(nouns[kind], kind)
+}
+
+// personDetails is the page to block a person.
 func personDetails() *page {
 	return &page{
 		path: "/people/{name}", template: "person.html", tab: "/people", show: showPerson,
-		manual: "sign-in.md",
+		manual: "people.md#when-somebody-leaves",
 		do: map[string]action{
 			"shut-out": {everything, barPerson(true)}, "readmit": {everything, barPerson(false)},
 			"revoke-made": {everything, revokeMade(admin.CredentialPerson)},
@@ -71,21 +111,19 @@ func personDetails() *page {
 }
 
 func showPerson(q *request) (any, error) {
-	source, err := optional[admin.SignIn](q)
+	source, err := optional[admin.PersonFinder](q)
 	if err != nil {
 		return nil, err
 	}
-	all, err := source.People(q.Context())
+	p, err := source.ShowPerson(q.Context(), q.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
-	name := q.PathValue("name")
-	at := slices.IndexFunc(all, func(p admin.Person) bool { return p.Name == name })
-	if at < 0 {
-		return nil, &admin.Error{Status: http.StatusNotFound, Why: "nobody is called " + name}
-	}
-	d := &personData{Person: all[at], Made: q.madeBy(admin.CredentialPerson)}
-	d.Rows, err = q.searchDevices(admin.DeviceSearch{Owner: name})
+	d := &personData{Person: *p, Made: q.madeBy(admin.CredentialPerson)}
+	d.Made.Children = slices.DeleteFunc(d.Made.Children, func(c admin.Child) bool { // the page has these already
+		return slices.ContainsFunc(p.Holdings.Items, func(h admin.Holding) bool { return h.Kind == c.Kind && h.ID == c.ID })
+	})
+	d.Rows, err = q.searchDevices(admin.DeviceSearch{Owner: p.Name})
 	return d, err
 }
 
@@ -103,15 +141,32 @@ func barPerson(barred bool) func(*request) (string, error) {
 		switch {
 		case err != nil:
 			return "", err
-		case !barred:
-			q.next = "/people" // a person without an account or a device has no page any more
-			return p.Name + " may sign in. Devices that were blocked stay blocked until you authorize them", nil
+		case barred:
+			return blockedText(q, source, p), nil
 		}
-		done := p.Name + " is blocked, with " + plural(p.Devices, "device", "devices")
-		if p.Subject == "" {
-			const warning = "no account has this name, so the person could sign in under another. Disable them at the provider"
-			done = withWarnings(done, []string{warning})
+		if p.Subject == "" && p.Devices == 0 {
+			q.next = "/people" // the person has no page any more
 		}
-		return done, nil
+		return p.Name + " is unblocked, and may sign in and get new devices, invitations and tokens. " +
+			"Their devices stay blocked until you authorize them. Revoked invitations, tokens and logins do not come back", nil
 	}
+}
+
+// blockedText lists what a block has ended.
+func blockedText(q *request, source admin.SignIn, p *admin.Person) string {
+	const mostNamed = 30
+	var ended []string
+	for _, h := range cmp.Or(p.Holdings, new(admin.Holdings)).Items {
+		ended = append(ended, nounOf(h.Kind)+" "+h.Name)
+	}
+	if len(ended) > mostNamed {
+		ended = append(ended[:mostNamed], fmt.Sprint(len(ended)-mostNamed, " more"))
+	}
+	done := fmt.Sprintf("%s is blocked, with %s. Ended: %s", p.Name, plural(p.Devices, "device", "devices"),
+		strings.Join(append(ended, "all console logins"), ", "))
+	if status, err := source.SignInStatus(q.Context()); p.Subject == "" && (err != nil || status.Provider != nil) {
+		const warning = "no account has this name, so the person could sign in under another. Disable them at the provider"
+		done = withWarnings(done, []string{warning})
+	}
+	return done
 }

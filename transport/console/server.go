@@ -238,9 +238,10 @@ type view struct {
 	Held     *heldChange
 	Form     url.Values // as it was sent, if there is an error
 	Data     any
-	Networks bool // the user may change networks
-	Limited  bool // the user sees only some networks
-	All      bool // the user may change everything
+	People   func() []string // see [request.suggestPeople]
+	Networks bool            // the user may change networks
+	Limited  bool            // the user sees only some networks
+	All      bool            // the user may change everything
 }
 
 // Value returns the submitted value of a field if the form was refused, otherwise the given value.
@@ -493,7 +494,7 @@ func (s *Server) explain(w http.ResponseWriter, q *request, err error) {
 
 // layout is the frame that all pages share. It is only cloned, never executed.
 var layout = template.Must(template.New("").Funcs(functions).
-	ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html"))
+	ParseFS(files, "pages/layout.html", "pages/parts.html", "pages/device_table.html", "pages/person_parts.html"))
 
 // lazyTemplate parses a file in pages/ when it is first needed. Each page has its own copy of the layout, and most members never show one.
 func lazyTemplate(name string) func() *template.Template {
@@ -525,7 +526,7 @@ func (s *Server) view(q *request, p *page, data any) *view {
 	return &view{
 		Options: &s.logins.o, User: q.session.user, Role: rights.Role, Title: p.title, Tab: p.tab, Path: q.URL.RequestURI(), Live: p.every > 0,
 		Data: data, Networks: rights.Includes(admin.ConsoleNetworks), All: rights.Includes(admin.ConsoleEverything), Limited: rights.Limited(),
-		Stale: q.stale, Held: q.held, Field: q.field, Manual: p.manual,
+		Stale: q.stale, Held: q.held, Field: q.field, Manual: p.manual, People: q.suggestPeople,
 	}
 }
 

@@ -22,21 +22,20 @@ var functions = template.FuncMap{
 	"duration": duration,
 	"manual":   manualLink,
 	"choices":  choices, "plainChoices": plainChoices, "withChoice": withChoice,
-	"declaredTags": func(n *admin.Network) []string { return declaredTags(*n) },
-	"join":         join,
-	"moment":       func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05Z") }, // a value for rootctl restore --at
-	"tenths":       func(f float64) string { return fmt.Sprintf("%.1f", f) },                   // unlike printf, it takes a pointer too
-	"left":         left,
-	"seconds":      func(n int64) string { return span(time.Duration(n) * time.Second) },
-	"sentence":     admin.Sentence,
-	"withStamps":   withStamps,
-	"role":         admin.RoleName,
-	"segment":      url.PathEscape,
-	"cluster":      clusterMenu,
-	"clones":       admin.CloneText,
-	"cloneHint":    func() string { return admin.CloneHint },
-	"words":        func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
-	"service":      func(s admin.NetworkService) *admin.NetworkService { return &s },
+	"join":       join,
+	"moment":     func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05Z") }, // a value for rootctl restore --at
+	"tenths":     func(f float64) string { return fmt.Sprintf("%.1f", f) },                   // unlike printf, it takes a pointer too
+	"left":       left,
+	"seconds":    func(n int64) string { return span(time.Duration(n) * time.Second) },
+	"sentence":   admin.Sentence,
+	"withStamps": withStamps,
+	"role":       admin.RoleName,
+	"segment":    url.PathEscape,
+	"cluster":    clusterMenu,
+	"clones":     admin.CloneText,
+	"cloneHint":  func() string { return admin.CloneHint },
+	"words":      func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
+	"service":    func(s admin.NetworkService) *admin.NetworkService { return &s },
 	"dns": func(d admin.DNS) string {
 		return strings.TrimSpace(d.Domain + " " + strings.ReplaceAll(join(d.Servers), "\n", " "))
 	},

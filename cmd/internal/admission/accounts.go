@@ -59,7 +59,7 @@ func (who *Person) owns(d *network.Device) bool {
 	key := accountKey(&who.Profile)
 	switch {
 	case d.Account == "":
-		return d.Owner == who.Name || d.Owner == subjectPrefix+who.Subject
+		return d.Owner == who.Name || d.Owner == subjectPrefix+who.Subject || (d.Owner != "" && normalName(d.Owner) == who.Name)
 	case !strings.HasPrefix(d.Account, key[:issuerDigits]): // the provider was replaced
 		return who.Email != "" && d.Owner == who.Email
 	}

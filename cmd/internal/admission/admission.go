@@ -5,7 +5,7 @@
 // the records that allowed it are unchanged. So an invitation is never used more often than it says, and no change of a rule is overtaken.
 //
 // Every right has a reason, and ends with it. A device has grants (grants.go), a person has an account (accounts.go), and what a token or a
-// login makes has it as its parent (children.go).
+// login makes has it as its parent (children.go). Blocking a person ends their devices and credentials (holdings.go).
 package admission
 
 import (
@@ -117,6 +117,15 @@ func isFinalized(s *fsm.State) bool { return s.Feature() >= fsm.RecordsLevel }
 
 func needsFinalize(what string) error {
 	return admin.Refuse("", fmt.Sprintf("%s needs feature level %d", what, fsm.RecordsLevel), "rootctl upgrade finalize")
+}
+
+// checkOwnersLevel returns an error unless all members know the owners of tokens, and replacements.
+func checkOwnersLevel(s *fsm.State, what string) error {
+	if s.Feature() >= records.OwnersLevel {
+		return nil
+	}
+	why := fmt.Sprintf("%s needs feature level %d, and the cluster uses %d", what, records.OwnersLevel, s.Feature())
+	return admin.Refuse("", why, "upgrade all servers, and run rootctl upgrade finalize")
 }
 
 func networkIn(s *fsm.State, id vl2.NetworkID) (*network.Entry, error) {

@@ -54,7 +54,11 @@ func joinToken(s *fsm.State, id string) *fsm.Token {
 // parents are the credentials with a name. They include those that were revoked, so an operator can look first.
 type parents struct {
 	admin.CredentialName
-	accounts []*records.Account // of a person
+	// The following are of a person.
+	accounts  []*records.Account
+	names     []string
+	tokens    []admin.Credential // also those that are gone
+	delegates []string           // the names under which their tokens and operator certificates make changes
 }
 
 func parentsNamed(s *fsm.State, q *admin.CredentialName) (*parents, error) {
@@ -66,19 +70,57 @@ func parentsNamed(s *fsm.State, q *admin.CredentialName) (*parents, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &parents{CredentialName: *q, accounts: who.accounts}, nil
+		return who.parents(s), nil
 	}
 	return nil, &admin.Error{Status: http.StatusNotFound, Why: "the kind of a credential is api-token, operator or person"}
 }
 
+// parents returns all credentials of a person.
+func (n *named) parents(s *fsm.State) *parents {
+	p := &parents{CredentialName: admin.CredentialName{Kind: admin.CredentialPerson, Name: n.name}, accounts: n.accounts, names: n.names(s)}
+	for _, name := range p.names {
+		p.tokens = append(p.tokens, records.HistoryOf(records.In(s), name).Tokens...)
+	}
+	ofOthers := map[string]bool{} // the name of a revoked token may be in use again
+	for t := range records.APITokens.All(records.In(s)) {
+		if p.isNamedIn(t.Owner) {
+			p.tokens = append(p.tokens, t.Credential())
+		} else {
+			ofOthers[t.Name] = true
+		}
+	}
+	for _, t := range p.tokens {
+		if !ofOthers[t.Name] {
+			p.delegates = append(p.delegates, t.Author())
+		}
+	}
+	for _, o := range s.Operators {
+		if p.isNamedIn(o.Name) {
+			p.delegates = append(p.delegates, o.Name)
+		}
+	}
+	return p
+}
+
+// isNamedIn reports whether a stored owner, in any spelling, has one of the names of the person.
+func (p *parents) isNamedIn(owner string) bool {
+	return owner != "" && slices.ContainsFunc(admin.PeopleIn(owner), func(name string) bool { return slices.Contains(p.names, name) })
+}
+
 func (p *parents) include(c admin.Credential) bool {
+	if p.Kind != admin.CredentialPerson {
+		return c.Kind == p.Kind && c.Name == p.Name
+	}
+	if c.Kind == admin.CredentialAPIToken {
+		return slices.Contains(p.tokens, c)
+	}
 	isTheirs := func(account *records.Account) bool { return account.Key == c.ID }
-	return c.Kind == p.Kind && (c.Name == p.Name || slices.ContainsFunc(p.accounts, isTheirs))
+	return p.isNamedIn(c.Name) || slices.ContainsFunc(p.accounts, isTheirs)
 }
 
 // authors returns the names under which the parents have made changes.
 func (p *parents) authors() []string {
-	names := []string{admin.Credential{Kind: p.Kind, Name: p.Name}.Author()}
+	names := append([]string{admin.Credential{Kind: p.Kind, Name: p.Name}.Author()}, p.delegates...)
 	for _, account := range p.accounts {
 		names = append(append(names, account.Name), account.FormerNames...)
 	}
@@ -137,6 +179,9 @@ func (c *children) addInvitations(s *fsm.State, isParent func(admin.Credential) 
 		if invited[v.Network] == nil {
 			invited[v.Network] = countInvited(s, v.Network)
 		}
+		if v.Replaces != 0 { // its device may have nothing but a sign-in
+			invited[v.Network][v.ID()] = len(invitedBy(s, v))
+		}
 		if n := invited[v.Network][v.ID()]; n > 0 {
 			c.listed = append(c.listed, admin.Child{
 				Kind: admin.ChildDevices, ID: v.ID(), Network: v.Network, Detail: fmt.Sprintf("%d in by this invitation", n),
@@ -194,11 +239,8 @@ func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) (
 	if err != nil {
 		return nil, err
 	}
-	for _, id := range c.joinTokens { // a batch cannot hold these
-		r, err := a.o.Log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: id})
-		if err != nil && !errors.Is(r.Err, fsm.ErrTokenUnknown) {
-			return nil, err
-		}
+	if err := a.revokeJoinTokens(ctx, what, c.joinTokens); err != nil {
+		return nil, err
 	}
 	for i := range c.listed {
 		c.listed[i].Revoked = c.listed[i].Command == ""
@@ -215,12 +257,20 @@ func (a *Service) RevokeChildren(ctx context.Context, q *admin.CredentialName) (
 	return append(revoked, remaining.listed...), nil
 }
 
+// revokeJoinTokens makes one entry for each token, because a batch cannot hold these.
+func (a *Service) revokeJoinTokens(ctx context.Context, what string, ids []fsm.TokenID) error {
+	for _, id := range ids {
+		r, err := a.o.Log.Change(admin.WithAttempt(ctx, nil), what, &fsm.TokenRevoke{ID: id})
+		if err != nil && !errors.Is(r.Err, fsm.ErrTokenUnknown) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *children) revoke(tx *records.Tx) error {
 	for _, key := range c.invitations {
-		if v := records.Invitations.Get(tx, key); v != nil {
-			v.Revoked = true
-			records.Invitations.Put(tx, v)
-		}
+		revokeByKey(tx, key)
 	}
 	for _, key := range c.webhooks {
 		records.Webhooks.Delete(tx, key)

@@ -69,7 +69,7 @@ func gatewayNotes(s *fsm.State, n *network.Network, t *admin.InvitationTerms) (n
 // checkSite refuses a gateway that may be in another LAN with the same range. After a failover, an address would mean another machine.
 func checkSite(s *fsm.State, v *records.Invitation, who Applicant) error {
 	n, ok := s.Networks.Network(v.Network)
-	if !ok || v.SameLAN || s.Feature() < network.RangesLevel {
+	if !ok || v.SameLAN || v.Replaces != 0 || s.Feature() < network.RangesLevel {
 		return nil
 	}
 	site := gateway.SiteOf(s, who.Address)

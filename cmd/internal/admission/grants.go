@@ -92,10 +92,14 @@ func hasUsed(d *network.Device, v *records.Invitation) bool {
 }
 
 func hasGrantOf(d *network.Device, v *records.Invitation) bool {
-	return slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return isFrom(g, v) })
+	return slices.ContainsFunc(d.Grants, func(g network.Grant) bool { return isFrom(d, g, v) })
 }
 
-func isFrom(g network.Grant, v *records.Invitation) bool {
+// isFrom reports whether a device has a grant by an invitation. A replacement has got the sign-in of the old device by it, too.
+func isFrom(d *network.Device, g network.Grant, v *records.Invitation) bool {
+	if isSignIn(g) {
+		return v.Replaces != 0 && v.Last == d.Address
+	}
 	return g.Kind == network.FromInvitation && g.From == v.ID()
 }
 
@@ -124,7 +128,7 @@ func invitedBy(s *fsm.State, v *records.Invitation) (found []*network.Device) {
 func endGrants(tx *records.Tx, v *records.Invitation) int {
 	devices := invitedBy(tx.State, v)
 	for _, d := range devices {
-		next := d.WithGrants(slices.DeleteFunc(d.Reasons(), func(g network.Grant) bool { return isFrom(g, v) }))
+		next := d.WithGrants(slices.DeleteFunc(d.Reasons(), func(g network.Grant) bool { return isFrom(d, g, v) }))
 		addDeviceChange(tx, network.DeviceChange{Set: network.DeviceGrants | network.DeviceRevision, To: *next})
 	}
 	removeGateways(tx, v, devices)

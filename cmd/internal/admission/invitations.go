@@ -32,11 +32,28 @@ const (
 
 var _ admin.Invitations = (*Service)(nil)
 
-func describe(v *records.Invitation, now time.Time) admin.Invitation {
+func describe(s *fsm.State, v *records.Invitation, now time.Time) admin.Invitation {
 	return admin.Invitation{
-		ID: v.ID(), Network: v.Network, Expires: v.Expires, Uses: v.Uses, Used: v.Used, State: v.State(now), Note: v.Note,
+		ID: v.ID(), Network: v.Network, Expires: v.Expires, Uses: v.Uses, Used: v.Used, State: stateOf(s, v, now), Note: v.Note,
 		Parent: v.Parent.String(), InvitationTerms: v.InvitationTerms,
 	}
+}
+
+// stateOf is [records.Invitation.State], which also looks at the owner and at the device to replace.
+func stateOf(s *fsm.State, v *records.Invitation, now time.Time) string {
+	state := v.State(now)
+	if state != admin.InvitationOpen {
+		return state
+	}
+	if namesBlockedPerson(records.In(s), v.Owner) {
+		return admin.InvitationRevoked
+	}
+	if v.Replaces != 0 {
+		if _, err := replacedBy(s, v, now); err != nil {
+			return admin.InvitationObsolete
+		}
+	}
+	return state
 }
 
 func isForgotten(v *records.Invitation, now time.Time) bool { return now.Sub(v.Expires) > keptFor }
@@ -72,6 +89,9 @@ func checkInvitation(s *fsm.State, q *admin.InvitationRequest, n *network.Entry)
 	}
 	if why != "" {
 		return admin.Refuse("", why, "")
+	}
+	if q.Replaces != 0 {
+		return checkReplacement(s, q)
 	}
 	if err := checkGatewayOptions(&q.InvitationTerms); err != nil {
 		return err
@@ -135,12 +155,19 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
 		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), ttl)).Round(time.Second),
 	}
-	v.Owner = normalName(v.Owner)
+	if v.Owner, err = admin.ParsePerson(v.Owner); err != nil {
+		return nil, err
+	}
 	decide := func(tx *records.Tx) error {
-		if _, err := networkIn(tx.State, v.Network); err != nil {
-			return err
+		_, err := networkIn(tx.State, v.Network)
+		switch {
+		case err != nil: // it is returned below
+		case v.Replaces != 0:
+			err = prepareReplacement(tx, v, a.now())
+		default:
+			_, err = findOwner(tx, v.Owner, admin.RightsOf(ctx))
 		}
-		if _, err := findOwner(tx, v.Owner, admin.RightsOf(ctx)); err != nil {
+		if err != nil {
 			return err
 		}
 		v.Parent = records.ParentOf(ctx, tx)
@@ -152,8 +179,12 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 	if err := a.records.Try(decide); err != nil { // before the network gets its DNS service
 		return nil, err
 	}
-	made := &admin.NewInvitation{Invitation: describe(v, a.now())}
-	made.Notes = append(nameNotes(a.state(), n, q), netadmin.AddressNotes(a.state().Networks, n.Network)...)
+	made := &admin.NewInvitation{Invitation: describe(a.state(), v, a.now())}
+	if v.Replaces != 0 {
+		made.Notes = replacementNotes(a.state(), n.Network, v)
+	} else {
+		made.Notes = append(nameNotes(a.state(), n, q), netadmin.AddressNotes(a.state().Networks, n.Network)...)
+	}
 	if q.DryRun {
 		made.ID = ""
 		if getsNames(n, q) {
@@ -231,7 +262,7 @@ func (a *Service) Invitations(_ context.Context, id vl2.NetworkID) ([]admin.Invi
 	s, now, found := a.state(), a.now(), []admin.Invitation{}
 	for v := range records.Invitations.InNetwork(s, id) {
 		if !isForgotten(v, now) {
-			found = append(found, describe(v, now))
+			found = append(found, describe(s, v, now))
 		}
 	}
 	slices.SortFunc(found, func(x, y admin.Invitation) int { return cmp.Or(x.Expires.Compare(y.Expires), cmp.Compare(x.ID, y.ID)) })
@@ -251,7 +282,7 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 			const hint = "rootctl network invitation list shows them"
 			return &admin.Error{Status: http.StatusNotFound, Why: "the network has no such invitation", Hint: hint}
 		}
-		revoked = describe(v, a.now())
+		revoked = describe(tx.State, v, a.now())
 		if q.Cascade {
 			revoked.Cascade = &admin.Cascade{Ended: endGrants(tx, v), Unrecorded: v.Used - v.Granted}
 		}
@@ -267,6 +298,13 @@ func (a *Service) RevokeInvitation(ctx context.Context, q *admin.InvitationName)
 		return nil, err
 	}
 	return &revoked, nil
+}
+
+func revokeByKey(tx *records.Tx, key string) {
+	if v := records.Invitations.Get(tx, key); v != nil {
+		v.Revoked = true
+		records.Invitations.Put(tx, v)
+	}
 }
 
 // revokeInvitation returns the invitation with a name, or nil. One that the cluster has forgotten is still known by its devices.
@@ -301,6 +339,6 @@ func nameNotes(s *fsm.State, n *network.Entry, q *admin.InvitationRequest) []str
 	if q.Name == "" || name == q.Name {
 		return nil
 	}
-	const note = "another device is called %s, so a new one will be called %s: to replace that device, first forget it"
+	const note = "another device is called %s, so a new one will be called %s: to replace that device, use --replace"
 	return []string{fmt.Sprintf(note, q.Name, name)}
 }

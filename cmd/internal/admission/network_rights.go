@@ -25,7 +25,7 @@ func (Holders) IsOwnerShutOut(s *fsm.State, d *network.Device) bool {
 	if account := records.Accounts.Get(from, d.Account); account != nil && account.BarredAs != "" {
 		return true
 	}
-	return records.BarredPeople.Has(from, d.Owner)
+	return namesBlockedPerson(from, d.Owner)
 }
 
 // EndRights implements [netadmin.Holders].

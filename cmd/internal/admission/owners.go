@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -97,7 +98,7 @@ func ownerChange(tx *records.Tx, d *network.Device, to owner) (_ network.DeviceC
 	change := network.DeviceChange{Set: fields, To: *d}
 	change.To.Owner, change.To.Account = to.name, to.account
 	// A device that was shut out with its former owner counts as one whose access has ended, so that the new owner can sign it in.
-	changesHands := d.Owner != "" && to.name != "" && to.name != d.Owner
+	changesHands := d.Owner != "" && to.name != "" && to.name != normalName(d.Owner)
 	if slices.ContainsFunc(d.Reasons(), isSignIn) || (d.Barred() && changesHands) {
 		change.Set, change.To.Grants = change.Set|network.DeviceGrants, slices.DeleteFunc(d.Reasons(), isSignIn)
 		change.To.Grants[0].Tags = withoutTags(change.To.Grants[0].Tags, grantedTags(tx, d))
@@ -112,6 +113,9 @@ func ownerChange(tx *records.Tx, d *network.Device, to owner) (_ network.DeviceC
 func findOwner(tx *records.Tx, typed string, rights *admin.Rights) (owner, error) {
 	if typed == "" {
 		return owner{}, nil
+	}
+	if _, err := admin.ParsePerson(typed); err != nil {
+		return owner{}, err
 	}
 	who, err := lookUp(tx.State, typed)
 	if rights.Limited() && (err != nil || !who.ownsDeviceWithin(tx.State, rights)) {
@@ -131,7 +135,7 @@ func findOwner(tx *records.Tx, typed string, rights *admin.Rights) (owner, error
 		return owner{}, admin.Refuse("", "several accounts are called "+who.name, hint)
 	}
 	if barredAs(tx, person) != "" {
-		return owner{}, admin.Refuse("", who.name+" is blocked", "first: rootctl person readmit "+who.name)
+		return owner{}, errBlocked(who.name)
 	}
 	return owner{titleOf(&person.Profile), account}, nil
 }
@@ -140,5 +144,36 @@ func findOwner(tx *records.Tx, typed string, rights *admin.Rights) (owner, error
 func isBarred(tx *records.Tx, name string) bool {
 	who, err := lookUp(tx.State, name)
 	hasBarredAccount := err == nil && slices.ContainsFunc(who.accounts, func(a *records.Account) bool { return a.BarredAs != "" })
-	return hasBarredAccount || records.BarredPeople.Has(tx, name)
+	return hasBarredAccount || namesBlockedPerson(tx, name)
+}
+
+// namesBlockedPerson reports whether a stored owner, in any spelling, has a name that is blocked.
+func namesBlockedPerson(from records.Source, owner string) bool {
+	isBlocked := func(name string) bool { return records.BarredPeople.Has(from, name) }
+	return owner != "" && (isBlocked(owner) || slices.ContainsFunc(admin.PeopleIn(owner), isBlocked))
+}
+
+// CheckNotBlocked refuses the name of a blocked person for a new operator certificate.
+func (a *Service) CheckNotBlocked(name string) error {
+	if isBarred(records.Begin(a.state()), name) {
+		return errBlocked(normalName(name))
+	}
+	return nil
+}
+
+func errBlocked(name string) error {
+	return admin.Refuse("", name+" is blocked", "first run rootctl person unblock "+name)
+}
+
+// LinkCaller returns who logs in with a console link that is made on the unix socket. The login ends when that person is blocked.
+func (a *Service) LinkCaller(typed string) (admin.Caller, error) {
+	name, err := admin.ParsePerson(typed)
+	if err := cmp.Or(err, a.CheckNotBlocked(name)); err != nil {
+		return admin.Caller{}, err
+	}
+	caller := admin.Caller{Name: typed, Credential: records.LinkCredential(a.records.Now(), name)}
+	if canSignInAs(name) { // so that the audit log has one name for the person
+		caller.Name = name
+	}
+	return caller, nil
 }

@@ -49,25 +49,26 @@ func describeAccount(account *records.Account) *admin.Person {
 // People implements [admin.SignIn].
 func (a *Service) People(context.Context) ([]admin.Person, error) {
 	s := a.state()
-	people := map[string]*admin.Person{} // by the key of their account, or else by their name
-	bound := map[string]bool{}           // names that were barred with an account
+	list := peopleList{byKey: map[string]*admin.Person{}, byName: map[string]*admin.Person{}, bound: map[string]bool{}}
 	for account := range records.Accounts.All(records.In(s)) {
-		people[account.Key], bound[account.BarredAs] = describeAccount(account), true
+		who := describeAccount(account)
+		list.byKey[account.Key], list.byName[who.Name], list.bound[account.BarredAs] = who, who, true
 	}
 	for barred := range records.BarredPeople.All(records.In(s)) {
-		if !bound[barred.Key] {
-			people[barred.Key] = &admin.Person{Name: barred.Key, Barred: true}
+		if !list.bound[barred.Key] {
+			list.called(barred.Key).Barred = true
 		}
 	}
 	for d := range ownedDevices(s) {
-		key := cmp.Or(d.Account, d.Owner)
-		if people[key] == nil {
-			people[key] = &admin.Person{Name: d.Owner, Barred: bound[d.Owner]}
+		if who := list.byKey[d.Account]; who != nil {
+			countDevice(who, d)
+			continue
 		}
-		countDevice(people[key], d)
+		list.each(d.Owner, func(who *admin.Person) { countDevice(who, d) })
 	}
+	list.countCredentials(s, a.now())
 	all := []admin.Person{}
-	for who := range maps.Values(people) {
+	for who := range maps.Values(list.byKey) {
 		all = append(all, *who)
 	}
 	slices.SortFunc(all, func(x, y admin.Person) int {
@@ -76,9 +77,52 @@ func (a *Service) People(context.Context) ([]admin.Person, error) {
 	return all, nil
 }
 
+// peopleList collects one entry for each person.
+type peopleList struct {
+	byKey  map[string]*admin.Person // by the key of their account, or else by their name
+	byName map[string]*admin.Person
+	bound  map[string]bool // names that were blocked with an account
+}
+
+func (l peopleList) called(name string) *admin.Person {
+	if l.byName[name] == nil {
+		who := &admin.Person{Name: name, Barred: l.bound[name]}
+		l.byKey[name], l.byName[name] = who, who
+	}
+	return l.byName[name]
+}
+
+// each calls a function for the people that a stored owner names.
+func (l peopleList) each(owner string, count func(*admin.Person)) {
+	for _, name := range admin.PeopleIn(owner) {
+		count(l.called(name))
+	}
+}
+
+func (l peopleList) countCredentials(s *fsm.State, now time.Time) {
+	countToken := func(who *admin.Person) { who.Tokens++ }
+	for v := range records.Invitations.All(records.In(s)) {
+		if v.Owner != "" && stateOf(s, v, now) == admin.InvitationOpen {
+			l.each(v.Owner, func(who *admin.Person) { who.Invitations++ })
+		}
+	}
+	for t := range records.APITokens.All(records.In(s)) {
+		if now.Before(t.Expires) {
+			l.each(t.Owner, countToken)
+		}
+	}
+	for _, o := range s.Operators {
+		isPerson := canSignInAs(o.Name) || l.byName[normalName(o.Name)] != nil
+		if isPerson && now.UnixMilli() < o.Expires {
+			l.each(o.Name, countToken)
+		}
+	}
+}
+
 // named is whom an operator means by a name. Two accounts can have had one address.
 type named struct {
 	name     string
+	asTyped  string // in lower case: a provider can send any address, and earlier releases have blocked names as they were pasted
 	accounts []*records.Account
 	byLogin  []*records.Account // people choose their logins, so these are meant only if something is taken away
 	renamed  *records.Account   // one that had the name earlier; may be nil
@@ -87,11 +131,14 @@ type named struct {
 // lookUp finds the accounts with a name as an operator has typed it, or copied it from a list.
 func lookUp(s *fsm.State, typed string) (*named, error) {
 	typed = strings.TrimSpace(typed)
-	n := &named{name: normalName(typed)}
+	n := &named{name: normalName(typed), asTyped: strings.ToLower(typed)}
+	if _, err := admin.ParsePerson(typed); err != nil && !records.BarredPeople.Has(records.In(s), n.asTyped) {
+		return nil, err
+	}
 	for account := range records.Accounts.All(records.In(s)) {
 		switch {
 		case slices.Contains([]string{account.Name, titleOf(&account.Profile), subjectPrefix + account.Subject}, n.name),
-			n.name != "" && account.BarredAs == n.name:
+			n.name != "" && account.BarredAs == n.name, account.Email != "" && account.Email == n.asTyped:
 			n.accounts = append(n.accounts, account)
 		case typed != "" && strings.EqualFold(account.Login, typed):
 			n.byLogin = append(n.byLogin, account)
@@ -99,26 +146,49 @@ func lookUp(s *fsm.State, typed string) (*named, error) {
 			n.renamed = account
 		}
 	}
-	if err := checkName(s, n.name); err != nil && len(n.accounts) == 0 {
+	if err := checkName(s, n.name); err != nil && len(n.accounts) == 0 && !n.isBlockedByName(s) {
 		return nil, err
 	}
 	return n, nil
 }
 
-// normalName returns the name of a person as it is stored. The case matters only in a subject.
+// normalName returns the name of a person as it is stored. A text with several addresses stays whole, so it is the name of nobody.
 func normalName(typed string) string {
-	name := strings.TrimSpace(typed)
-	if strings.HasPrefix(name, subjectPrefix) {
-		return name
+	name, err := admin.ParsePerson(typed)
+	if err != nil {
+		return strings.ToLower(strings.TrimSpace(typed))
 	}
-	return strings.ToLower(name)
+	return name
+}
+
+// names returns the names under which a person may have credentials. A former address counts unless another account has it now.
+func (n *named) names(s *fsm.State) []string {
+	names, former := []string{n.name}, map[string]bool{}
+	for _, account := range n.accounts {
+		names = append(names, account.Name, titleOf(&account.Profile), subjectPrefix+account.Subject)
+		for _, name := range account.FormerNames {
+			former[name] = true
+		}
+	}
+	if len(former) > 0 {
+		for account := range records.Accounts.All(records.In(s)) {
+			delete(former, account.Name)
+		}
+	}
+	names = slices.AppendSeq(names, maps.Keys(former))
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (n *named) isBlockedByName(s *fsm.State) bool {
+	return records.BarredPeople.Has(records.In(s), n.name) || records.BarredPeople.Has(records.In(s), n.asTyped)
 }
 
 // checkName returns an error if a text cannot be the name of a person. Without sign-in, any name will do. With it, a name that is not an
-// e-mail address is probably a mistake, unless it owns a device from the time before.
+// e-mail address is probably a mistake, unless it owns something from the time before.
 func checkName(s *fsm.State, name string) error {
 	isName := canSignInAs(name) || name != "" && providerIn(records.In(s)) == nil
-	if !isPrintable(name, maxPerson) || !isName && !ownsAnyDevice(s, name) {
+	if !isPrintable(name, maxPerson) || (!isName && !ownsAnything(s, name)) {
 		return admin.Refuse("", "a person is named by their e-mail address", "rootctl person list shows the names")
 	}
 	return nil
@@ -128,13 +198,23 @@ func canSignInAs(name string) bool {
 	return strings.Contains(name, "@") || strings.HasPrefix(name, subjectPrefix)
 }
 
-func ownsAnyDevice(s *fsm.State, name string) bool {
+func ownsAnything(s *fsm.State, name string) bool {
 	for d := range ownedDevices(s) {
-		if d.Owner == name {
+		if hasOwner(d, name) {
+			return true
+		}
+	}
+	for t := range records.APITokens.All(records.In(s)) {
+		if name != "" && t.Owner == name {
 			return true
 		}
 	}
 	return false
+}
+
+// hasOwner reports whether the owner of a device, in any spelling, has a name.
+func hasOwner(d *network.Device, name string) bool {
+	return d.Owner == name || slices.Contains(admin.PeopleIn(d.Owner), name)
 }
 
 // ownsDeviceWithin reports whether the person has signed in, and owns a device that the rights cover.
@@ -150,13 +230,13 @@ func (n *named) ownsDeviceWithin(s *fsm.State, rights *admin.Rights) bool {
 }
 
 func (n *named) owns(d *network.Device) bool {
-	return d.Owner == n.name || slices.ContainsFunc(n.accounts, func(account *records.Account) bool {
+	return hasOwner(d, n.name) || slices.ContainsFunc(n.accounts, func(account *records.Account) bool {
 		return (&Person{Profile: account.Profile}).owns(d)
 	})
 }
 
 func (n *named) describe(s *fsm.State) *admin.Person {
-	who := &admin.Person{Name: n.name, Barred: records.BarredPeople.Has(records.In(s), n.name)}
+	who := &admin.Person{Name: n.name, Barred: n.isBlockedByName(s)}
 	for _, account := range n.accounts {
 		who = describeAccount(cmp.Or(records.Accounts.Get(records.In(s), account.Key), account))
 	}
@@ -216,46 +296,66 @@ func (a *Service) BarPerson(ctx context.Context, q *admin.PersonChange) (*admin.
 	if err != nil {
 		return nil, err
 	}
-	if q.Barred && len(who.accounts) == 0 {
+	ctx = guard.By(ctx, guard.Revocation)
+	if q.Barred {
+		return a.block(ctx, who, q)
+	}
+	err = a.records.Edit(ctx, "unblock "+who.name, func(tx *records.Tx) error {
+		who.addAccountsOf(tx.State, q.Name)
+		if who.describe(tx.State).Barred { // an earlier release has left their invitations open, and they must not work again
+			who.credentials(tx.State, a.now()).revokeInvitationsFor(tx)
+		}
+		who.unblock(tx)
+		return nil
+	})
+	return a.withHoldings(who), err
+}
+
+// addAccountsOf looks a name up again. An account that was renamed since the first time stays meant, too.
+func (n *named) addAccountsOf(s *fsm.State, typed string) {
+	again, err := lookUp(s, typed)
+	if err != nil {
+		return
+	}
+	for _, found := range again.accounts {
+		if !slices.ContainsFunc(n.accounts, func(known *records.Account) bool { return known.Key == found.Key }) {
+			n.accounts = append(n.accounts, found)
+		}
+	}
+}
+
+// block ends all that a person has. If it stops half way, running it again ends the rest.
+func (a *Service) block(ctx context.Context, who *named, q *admin.PersonChange) (*admin.Person, error) {
+	s := a.state()
+	if len(who.accounts) == 0 {
 		who.accounts = who.byLogin
 	}
-	if q.Barred && !canSignInAs(who.name) && !who.isKnown(a.state()) { // nobody could be meant but an owner
-		return nil, admin.Refuse("", "no device belongs to "+who.name, "rootctl person list shows the names")
+	isKnown, isBlocked := who.isKnown(s), who.describe(s).Barred
+	if !canSignInAs(who.name) && !isKnown && !isBlocked && len(who.holdings(s, a.now())) == 0 { // nobody could be meant but an owner
+		return nil, admin.Refuse("", "no device belongs to "+who.name+", and no token or invitation", "rootctl person list shows the names")
 	}
-	mayMissAccount := q.Barred && !q.InAdvance && !who.isKnown(a.state())
-	if mayMissAccount && who.renamed != nil && !who.describe(a.state()).Barred {
+	mayMissAccount := !q.InAdvance && !isKnown
+	if mayMissAccount && who.renamed != nil && !isBlocked {
 		why := fmt.Sprintf("%s is now called %s; nobody was blocked", who.name, who.renamed.Name)
 		return nil, &admin.Error{Status: http.StatusNotFound, Why: why, Hint: "run the command again with that name"}
 	}
-	change := func(tx *records.Tx) error {
-		if again, err := lookUp(tx.State, q.Name); err == nil { // an account that is renamed meanwhile stays meant, too
-			who.accounts = append(who.accounts, again.accounts...)
-		}
-		if q.Barred {
-			who.bar(tx)
-		} else {
-			who.readmit(tx)
-		}
-		return nil
-	}
+
 	// A device may sign in while the first change is on its way. None can after it, so the second one finds them all.
-	what := "readmit " + who.name
-	if q.Barred {
-		what = "blocked " + who.name
-	}
-	ctx = guard.By(ctx, guard.Revocation)
-	first := admin.WithStep(ctx, "change person: "+q.Detail())
-	err = a.records.Edit(first, what, change)
+	what, first := "blocked "+who.name, admin.WithStep(ctx, "change person: "+q.Detail())
+	ended, err := a.endHoldings(first, what, who, q.Name, true)
 	if attempt := admin.AttemptOf(ctx); attempt != nil {
-		attempt.Recorded = admin.AttemptOf(first).Recorded // the second change then has a record only if it finds a device
+		attempt.Recorded = admin.AttemptOf(first).Recorded // the second change then has a record only if it finds something
 	}
-	if err == nil {
-		err = a.records.Edit(ctx, what, change)
+	if err != nil {
+		return nil, err
 	}
+	late, err := a.endHoldings(ctx, what, who, q.Name, false)
 	if err == nil && mayMissAccount {
 		err = who.checkNoAccountRemains(a.state())
 	}
-	return who.describe(a.state()), err
+	blocked := who.describe(a.state())
+	blocked.Holdings = &admin.Holdings{Items: append(ended, late...), Unowned: unowned(a.state(), a.now())}
+	return blocked, err
 }
 
 // bar refuses the accounts, and their address too: the person may make a new account with it.
@@ -280,8 +380,9 @@ func (n *named) bar(tx *records.Tx) {
 	}
 }
 
-func (n *named) readmit(tx *records.Tx) {
+func (n *named) unblock(tx *records.Tx) {
 	records.BarredPeople.Delete(tx, n.name)
+	records.BarredPeople.Delete(tx, n.asTyped)
 	for _, found := range n.accounts {
 		if account := records.Accounts.Get(tx, found.Key); account != nil && account.BarredAs != "" {
 			records.BarredPeople.Delete(tx, account.BarredAs)

@@ -24,6 +24,8 @@ var (
 		http.StatusNotFound, "There is no such invitation. Was all of it copied, without a mistake? Its network may also have been deleted.",
 	}
 	ErrUsed = &Rejection{http.StatusGone, "This invitation is used up: ask for a new one."}
+
+	errOwnerBlocked = &Rejection{http.StatusForbidden, "This invitation was made for a person who may no longer use the network."}
 )
 
 // usable returns an invitation that has neither expired nor been revoked. It may be used up: its devices can run it again.
@@ -31,6 +33,8 @@ func usable(from records.Source, code string, now time.Time) (*records.Invitatio
 	switch v := records.Invitations.Get(from, hashOf(code)); {
 	case v == nil:
 		return nil, ErrUnknownCode
+	case namesBlockedPerson(from, v.Owner):
+		return nil, errOwnerBlocked
 	case v.Revoked:
 		return nil, &Rejection{http.StatusGone, "This invitation was revoked."}
 	case !now.Before(v.Expires):
@@ -45,6 +49,9 @@ func mayUse(s *fsm.State, v *records.Invitation, address vl1.Address, now time.T
 	if v.MovesFrom != 0 {
 		return nil, mayMove(s, v, address, now)
 	}
+	if v.Replaces != 0 {
+		return mayReplace(s, v, address, now)
+	}
 	d, err := admissible(s, v.Network, address, now)
 	switch {
 	case errors.Is(err, ErrIsIn):
@@ -55,9 +62,14 @@ func mayUse(s *fsm.State, v *records.Invitation, address vl1.Address, now time.T
 	return d, err
 }
 
-// Invitation returns the invitation with a code, unless it has expired or was revoked.
+// Invitation returns the invitation with a code, unless it has expired, is obsolete or was revoked.
 func (a *Service) Invitation(code string) (*records.Invitation, error) {
-	return usable(a.records.Now(), code, a.now())
+	s := a.state()
+	v, err := usable(records.In(s), code, a.now())
+	if err == nil && stateOf(s, v, a.now()) == admin.InvitationObsolete {
+		_, err = replacedBy(s, v, a.now())
+	}
+	return v, err
 }
 
 // Check returns why an invitation will not let a device in, or [ErrIsIn].
@@ -90,6 +102,9 @@ func (a *Service) Redeem(ctx context.Context, code string, who Applicant) error 
 		return err
 	}
 	what := fmt.Sprintf("device %s let into network %s, from %s", who.Address, v.Network, who.From)
+	if v.Replaces != 0 {
+		what += ", in place of device " + v.Replaces.String()
+	}
 	ctx = admin.WithAttempt(ctx, &admin.Attempt{By: fsm.InvitationAuthor + v.ID(), What: what})
 	use := func(tx *records.Tx) error { return a.use(tx, code, who) }
 	switch err := a.letIn(ctx, guard.Invitation, "redeem invitation "+v.ID(), use); {
@@ -111,7 +126,7 @@ func (a *Service) IsInOnlyBy(v *records.Invitation, address vl1.Address) bool {
 	if d.Unrecorded() { // without grants, an invitation is never spent on a device that is in
 		return !isFinalized(a.state())
 	}
-	isOtherAccess := func(g network.Grant) bool { return g.Kind != network.SetByHand && !isFrom(g, v) }
+	isOtherAccess := func(g network.Grant) bool { return g.Kind != network.SetByHand && !isFrom(d, g, v) }
 	return !slices.ContainsFunc(d.Reasons(), isOtherAccess)
 }
 
@@ -129,7 +144,7 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 		return err
 	}
 	if v.Owner != "" && isBarred(tx, v.Owner) {
-		return &Rejection{http.StatusForbidden, "This invitation was made for a person who may no longer use the network."}
+		return errOwnerBlocked
 	}
 	v.Used++
 	v.Last = who.Address
@@ -137,6 +152,10 @@ func (a *Service) use(tx *records.Tx, code string, who Applicant) error {
 		v.Granted++
 	}
 	records.Invitations.Put(tx, v)
+	if v.Replaces != 0 {
+		replace(tx, v, d, who, a.now())
+		return nil
+	}
 	terms := &netadmin.Admission{
 		Kind: network.FromInvitation, From: v.ID(), Name: cmp.Or(v.Name, CleanName(who.Name)), For: seconds(v.ForSeconds),
 		Ephemeral: v.Ephemeral, Tags: v.Tags, Capabilities: v.Capabilities, Bridge: v.Bridge, Vouched: v.Name != "",

@@ -67,6 +67,8 @@ type pages interface {
 type admissions interface {
 	admin.Invitations
 	admin.APITokens
+	admin.APITokenOwners
+	admin.PersonFinder
 	admin.Credentials
 	admin.DeviceOwners
 	admin.SignInTrials
@@ -118,6 +120,14 @@ func (m *member) answers() answers {
 		m.cluster, m.steering, m.backups, m.restores, m.networks.Admin(), m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
 		m.portal.Load(), m.portal.Load().Admission, m,
 	}
+}
+
+// CreateOperator implements [admin.Operators]. A certificate belongs to the person whose name it has.
+func (a answers) CreateOperator(ctx context.Context, q admin.OperatorRequest) (*admin.NewOperator, error) {
+	if err := a.m.portal.Load().Admission.CheckNotBlocked(q.Name); err != nil {
+		return nil, err
+	}
+	return a.Cluster.CreateOperator(ctx, q)
 }
 
 // Status implements [admin.Source].

@@ -165,6 +165,13 @@ func (f *certificateFiles) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 
 // OpenConsole implements [admin.Console].
 func (a answers) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admin.ConsoleLink, error) {
+	if _, remote := admin.CallerOf(ctx); !remote && strings.TrimSpace(q.Name) != "" {
+		caller, err := a.m.portal.Load().Admission.LinkCaller(q.Name)
+		if err != nil {
+			return nil, err
+		}
+		ctx = admin.WithCaller(ctx, caller)
+	}
 	return a.m.logins.OpenConsole(ctx, q)
 }
 

@@ -51,7 +51,7 @@ func (p *Portal) welcome(ctx context.Context, id vl2.NetworkID, a vl1.Address) (
 		return "The network was deleted."
 	}
 	_ = p.o.Networks.Admin().Devices(ctx, id, a.String(), func(d *admin.Device) error { // the address is valid
-		text = fmt.Sprintf("This device is in the network %s as %s", cmp.Or(n.Name, id.String()), cmp.Or(d.DNSName, d.Name, a.String()))
+		text = fmt.Sprintf("This device is in the network %s as %s", cmp.Or(n.Name, id.String()), cmp.Or(d.DNSNameText(), d.Name, a.String()))
 		for _, ip := range d.IPs {
 			text += ", " + ip.Addr().String()
 		}

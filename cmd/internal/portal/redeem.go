@@ -142,6 +142,9 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 		script.Controllers = append(script.Controllers, c.Identity.Address)
 	}
 	script.NoAddresses = n.Assign == admin.Assign{}
+	if old, replaces := s.Networks.Device(v.Network, v.Replaces); replaces && v.Used == 0 { // the new device gets what the old one has
+		script.NoAddresses = len(old.Addresses) == 0 && (script.NoAddresses || old.NoAutoAssign)
+	}
 	links, err := p.Links("/i/" + codeOf(r))
 	script.Links = putFirst(links, r.Host)
 	return script, err

@@ -11,8 +11,10 @@ import (
 // revive one nor lock out the script that runs it.
 var APITokens = declare(Stays, Collection[APIToken]{
 	Name: record.APITokens, Noun: "API token", Level: asDocuments, Limit: 1000,
-	Label:    func(t *APIToken) string { return t.Name },
-	Describe: func(t *APIToken) string { return parts(rightsText(&t.Rights), "until "+t.Expires.Format(timeFormat)) },
+	Label: func(t *APIToken) string { return t.Name },
+	Describe: func(t *APIToken) string {
+		return parts(rightsText(&t.Rights), when(t.Owner != "", "of "+t.Owner), "until "+t.Expires.Format(timeFormat))
+	},
 })
 
 // APIToken is a token. Its key is the hash of its secret.

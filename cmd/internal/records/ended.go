@@ -75,6 +75,11 @@ func endPeople(tx *Tx, later *fsm.State) {
 	for person := range BarredPeople.All(In(later)) {
 		BarredPeople.Put(tx, person)
 	}
+	for is := range PersonHistories.All(In(later)) {
+		if HistoryOf(tx, is.Key).Blocks <= is.Blocks {
+			PersonHistories.Put(tx, is)
+		}
+	}
 	for is := range Accounts.All(In(later)) {
 		own := Accounts.Get(tx, is.Key)
 		switch {

@@ -31,6 +31,15 @@ type Invitation struct {
 
 	Parent  admin.Credential `json:"parent,omitzero"`   // that has made it
 	Granted int              `json:"granted,omitempty"` // uses that are recorded at their devices; below feature level 5, none is
+
+	Replaced ReplacedDevice `json:"replaced,omitzero"`
+}
+
+// ReplacedDevice has the times of [admin.InvitationTerms.Replaces] when the invitation was made, in ms since 1970. Other times show that
+// the device was forgotten or blocked since.
+type ReplacedDevice struct {
+	Created      int64 `json:"created"`
+	Deauthorized int64 `json:"deauthorized,omitempty"`
 }
 
 // InvitationIDLen is the number of digits in the ID of an invitation.

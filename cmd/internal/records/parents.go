@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"encoding/hex"
+	"strings"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -41,6 +42,9 @@ func IsValid(from Source, s *fsm.State, c admin.Credential, now time.Time) bool 
 		t := APITokens.Get(from, c.ID)
 		return t != nil && now.Before(t.Expires)
 	case admin.CredentialPerson:
+		if strings.HasPrefix(c.ID, linkPrefix) {
+			return c == LinkCredential(from, c.Name) && !BarredPeople.Has(from, c.Name)
+		}
 		account := Accounts.Get(from, c.ID)
 		return account == nil || account.BarredAs == ""
 	case admin.CredentialOperator:

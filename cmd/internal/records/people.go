@@ -1,9 +1,12 @@
 package records
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/transport/admin"
 )
 
 // Accounts are the people who have signed in. They stay, because a restore must revive neither a login nor a person who was shut out.
@@ -37,6 +40,32 @@ type Profile struct {
 	Organization      string   `json:"organization,omitempty"`
 	NeedsOrganization bool     `json:"needs_organization,omitempty"`
 	Groups            []string `json:"groups,omitempty"` // only those that the settings mention, because a cookie is small
+}
+
+// OwnersLevel is the feature level from which API tokens have owners, and an invitation can replace a device. An older member would leave
+// the token of a blocked person, and take such an invitation for an ordinary one.
+const OwnersLevel = 7
+
+// PersonHistories keep what must outlast the block of a person, and the revocation of their tokens.
+var PersonHistories = declare(Bookkeeping, Collection[PersonHistory]{Name: "people.history", Noun: "history of a person", Level: OwnersLevel})
+
+// PersonHistory is the history of a person. Its key is their name.
+type PersonHistory struct {
+	Row
+	Blocks uint64             `json:"blocks,omitempty"` // a login by link is valid while this count is the one at its beginning
+	Tokens []admin.Credential `json:"tokens,omitempty"` // their last API tokens that are gone; what these have made may still work
+}
+
+// HistoryOf returns the history of a person, which may be empty.
+func HistoryOf(from Source, name string) *PersonHistory {
+	return cmp.Or(PersonHistories.Get(from, name), &PersonHistory{Row: Row{Key: name}})
+}
+
+const linkPrefix = "link-" // the key of an account is hexadecimal
+
+// LinkCredential returns the parent of a console login that an operator makes for a person. It ends when the person is blocked.
+func LinkCredential(from Source, name string) admin.Credential {
+	return admin.Credential{Kind: admin.CredentialPerson, Name: name, ID: fmt.Sprint(linkPrefix, HistoryOf(from, name).Blocks)}
 }
 
 // SignInTrial is the last run of rootctl sign-in test.

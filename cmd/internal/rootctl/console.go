@@ -16,7 +16,7 @@ func newConsole(e *env) *cobra.Command {
 		Long: "console prints a link to the web console of this member. The link works once, within ten minutes. Keep it secret: anybody who opens it first is logged in.\n\n" +
 			"ROLE is viewer (read only), networks (change networks and their devices) or everything.\n\n" +
 			"To log in from anywhere, without this command and without a tunnel, make a token: rootctl api-token create --help.",
-		Example: "  rootctl console\n  rootctl console --name ann --role networks",
+		Example: "  rootctl console\n  rootctl console --name ann@example.net --role networks",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			q.Name = cmp.Or(q.Name, e.getenv("SUDO_USER"), e.getenv("USER"))
 			link, err := e.rootd().OpenConsole(cmd.Context(), q)
@@ -31,7 +31,8 @@ func newConsole(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&q.Name, "name", "", "name that is recorded with each change (default: yours on this machine)")
+	c.Flags().StringVar(&q.Name, "name", "", "name for the audit log; blocking that person ends the login (default: yours on this machine)")
+	_ = c.RegisterFlagCompletionFunc("name", e.completeOwner) // it fails only for an unknown flag
 	q.Role = admin.ConsoleEverything
 	c.Flags().Var((*roleFlag)(&q.Role), "role", "viewer, networks or everything")
 	roles := []string{admin.RoleName(admin.ConsoleLook), admin.ConsoleNetworks, admin.ConsoleEverything}

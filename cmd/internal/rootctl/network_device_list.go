@@ -165,7 +165,7 @@ func (e *env) deviceColumns(n *admin.Network, devices []admin.Device) []deviceCo
 		{"LAST SEEN", e.lastSeen},
 	}
 	for _, optional := range []deviceColumn{
-		{"DNS NAME", func(d *admin.Device) string { return d.DNSName }},
+		{"DNS NAME", func(d *admin.Device) string { return d.DNSNameText() }},
 		{"OWNER", func(d *admin.Device) string { return d.Owner }},
 		{"ENDS", accessEnd},
 		{"SYSTEM", (*admin.Device).SystemName},

@@ -20,7 +20,7 @@ func newDeviceShow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "show NETWORK DEVICE",
 		Short:             "Show a device, and what has granted its access and its tags",
-		Example:           "  rootctl network device show home laptop",
+		Example:           "  rootctl network device show home laptop\n  rootctl network device show home 10.147.0.5",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, d, err := e.knownDevice(cmd.Context(), args[0], args[1])
@@ -30,7 +30,7 @@ func newDeviceShow(e *env) *cobra.Command {
 			shown := shownDevice{*d, append([]admin.Reason{}, n.Reasons(d)...)}
 			return e.print(shown, nil, func() {
 				e.fields("address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
-					"DNS name", d.DNSName, "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
+					"DNS name", d.DNSNameText(), "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
 					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note)
 				if len(shown.Reasons) == 0 {
 					return
@@ -64,8 +64,13 @@ func newDeviceGive(e *env) *cobra.Command {
 		Short: "Give a device to another person",
 		Long: "give changes the owner of a device, which keeps its name and its addresses. The sign-in of the former owner ends, with its tags. " +
 			"The new owner can sign the device in, also if it was blocked with the former one.",
-		Example:           "  rootctl network device give office laptop ben@example.net",
-		ValidArgsFunction: e.completeDevices(),
+		Example: "  rootctl network device give office laptop ben@example.net",
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+			if len(args) == 2 {
+				return e.completeOwner(cmd, args, typed)
+			}
+			return e.completeDevices()(cmd, args, typed)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, d, err := e.knownDevice(cmd.Context(), args[0], args[1])
 			if err != nil {

@@ -1,6 +1,7 @@
 package rootctl
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -41,14 +42,16 @@ func checkTTL(cmd *cobra.Command, seconds uint32) error {
 func newNetworkInvite(e *env) *cobra.Command {
 	var q admin.InvitationRequest
 	var tags, capabilities, ranges []string
+	var replace string
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
 		Short: "Print an install command that adds a device to a network",
 		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link for phones. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
-			"Devices must reach TCP port 443 of this member. Anybody who has the command can use it, and the cluster cannot show it again.",
+			"With --replace, the new device takes the name, addresses, tags, owner, routes and watch of an old one, which is then blocked.\n\n" +
+			"Devices must reach TCP port 443 of this server. Anybody who has the command can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +
-			"  rootctl network invite home --gateway 192.168.7.0/24\n" +
+			"  rootctl network invite home --gateway 192.168.7.0/24\n  rootctl network invite home --replace nas\n" +
 			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -61,22 +64,25 @@ func newNetworkInvite(e *env) *cobra.Command {
 			if err := checkTTL(cmd, q.TTLSeconds); err != nil {
 				return err
 			}
+			if cmd.Flags().Changed("replace") && strings.TrimSpace(replace) == "" {
+				return usageError("--replace needs the name or the address of a device")
+			}
 			q.Owner = admin.ParseOwner(q.Owner)
 			named := admin.NamedItems{Tags: admin.SplitTags(tags...), Capabilities: admin.SplitWords(capabilities...)}
-			invite := &admin.InviteCommand{InvitationRequest: q, Named: named}
+			invite := &admin.InviteCommand{InvitationRequest: q, Named: named, Replace: replace}
 			result, err := e.rootd().RunNetworkCommand(cmd.Context(), &admin.NetworkCommand{Network: args[0], DryRun: q.DryRun, Invite: invite})
 			if err != nil {
 				return orUsageError(err)
 			}
 			made := result.Invitation
-			return e.print(made, checkTerms(&q.InvitationTerms, made), func() { e.printInvitation(result.Before, made) })
+			return e.print(made, checkTerms(invite, made), func() { e.printInvitation(result.Before, made) })
 		},
 	}
 	f := c.Flags()
 	f.IntVar(&q.Uses, "uses", 1, "how many devices it lets in")
 	f.Var((*secondsFlag)(&q.TTLSeconds), "ttl", "how long it can be used, such as 30m or 7d (default: 1d)")
 	f.StringVar(&q.Name, "name", "", "name of the device (default: the host name)")
-	f.StringArrayVar(&tags, "tag", nil, "tag of the rules that the device gets, such as role=printer; may be repeated")
+	f.StringArrayVar(&tags, "tag", nil, "tag that the device gets, such as printer or role=printer; may be repeated")
 	f.StringArrayVar(&capabilities, "capability", nil, "capability of the rules that the device gets; may be repeated")
 	f.BoolVar(&q.Bridge, "bridge", false, "let the device carry frames for other hardware")
 	f.StringArrayVar(&ranges, "gateway", nil,
@@ -86,6 +92,9 @@ func newNetworkInvite(e *env) *cobra.Command {
 	f.BoolVar(&q.SameLAN, "same-lan", false, "confirm that a further gateway is in the same LAN, although it has another public address")
 	f.StringVar(&q.Note, "note", "", "for whom or what it is; each new device gets this note, too")
 	f.StringVar(&q.Owner, "owner", "", "person who owns each new device")
+	e.suggestOwners(c)
+	f.StringVar(&replace, "replace", "", "device whose place the new one takes")
+	_ = c.RegisterFlagCompletionFunc("replace", e.completeDevices()) // it fails only for an unknown flag
 	f.Var((*secondsFlag)(&q.ForSeconds), "for", "end the access of each device after so long, such as 8h")
 	f.BoolVar(&q.DryRun, "dry-run", false, "check everything, and make no invitation")
 	f.BoolVar(&q.Ephemeral, "ephemeral", false, "forget each device some minutes after it has gone, and free its address")
@@ -93,13 +102,15 @@ func newNetworkInvite(e *env) *cobra.Command {
 }
 
 // checkTerms fails if an older rootd has ignored some of the terms of an invitation.
-func checkTerms(asked *admin.InvitationTerms, made *admin.NewInvitation) error {
+func checkTerms(asked *admin.InviteCommand, made *admin.NewInvitation) error {
 	var why error
 	switch {
 	case len(made.GatewayTo) < len(asked.GatewayTo):
 		why = fmt.Errorf("this rootd is too old for gateways, and has made the ordinary invitation %s", made.ID)
 	case made.SiteToSite != asked.SiteToSite, made.NoMasquerade != asked.NoMasquerade, made.SameLAN != asked.SameLAN:
 		why = fmt.Errorf("this rootd is too old for the options of gateways, and has made invitation %s without them", made.ID)
+	case made.Replaces == 0 && asked.Replace != "":
+		why = fmt.Errorf("this rootd is too old to replace a device, and has made the ordinary invitation %s", made.ID)
 	case made.Owner == "" && asked.Owner != "":
 		why = fmt.Errorf("this rootd is too old for invitations with an owner, and has made invitation %s without one", made.ID)
 	default:
@@ -134,11 +145,18 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	if v.NoMasquerade {
 		terms += ", without masquerading"
 	}
+	old := cmp.Or(v.Name, v.Replaces.String())
+	if v.Replaces != 0 {
+		terms += ", in place of " + old
+	}
 	if v.ID == "" {
 		e.printf("It would let %s.\nNothing was changed (--dry-run).\n", terms)
 		return
 	}
 	e.printf("Invitation %s lets %s.\n", v.ID, terms)
+	if v.Replaces != 0 {
+		e.printf("When it joins, it takes the name, addresses, tags, owner, routes and watch of %s, and the old device is blocked.\n", old)
+	}
 	if v.ForSeconds > 0 {
 		e.printf("The access of each device ends %s after it has joined.\n", admin.SecondsText(v.ForSeconds))
 	}
@@ -178,12 +196,15 @@ func newNetworkInvitation(e *env) *cobra.Command {
 					e.note("no invitations: rootctl network invite %s makes one", nameOf(n))
 					return
 				}
-				for v, row := range rows(e, all, "ID", "STATE", "USED", "UNTIL", "NOTE") {
+				for v, row := range rows(e, all, "ID", "STATE", "USED", "UNTIL", "OWNER", "NOTE") {
 					used := fmt.Sprintf("%d of %d", v.Used, v.Uses)
 					if v.MovesFrom != 0 {
 						used = "moves from " + v.MovesFrom.String()
 					}
-					row(v.ID, v.State, used, stamp(v.Expires), orDash(v.Note))
+					if v.Replaces != 0 {
+						used += ", replaces " + cmp.Or(v.Name, v.Replaces.String())
+					}
+					row(v.ID, v.State, used, stamp(v.Expires), orDash(v.Owner), orDash(v.Note))
 				}
 			})
 		}),

@@ -206,7 +206,7 @@ func (o *serviceOptions) applyTags(n *admin.Network, c *admin.Change) error {
 	if len(words) < len(o.tags) {
 		kept = nil
 	}
-	named, err := admin.ReadAll(admin.SplitTags(words...), n.ParseTag)
+	named, err := n.FindTags(admin.SplitTags(words...))
 	if err != nil {
 		return &userError{what: "--tag", err: err, hint: "rootctl network rules show " + nameOf(n) + " lists the tags", usage: true}
 	}

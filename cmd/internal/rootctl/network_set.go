@@ -231,12 +231,13 @@ func newDeviceSet(e *env) *cobra.Command {
 	f.StringArrayVar(&o.addresses, "address", nil, "IP address of the device; can be repeated")
 	f.BoolVar(&o.autoAssign, "auto-assign", true, "give it an address from the pools if it has none")
 	f.BoolVar(&o.bridge, "bridge", false, "let it send and receive frames for other hardware addresses")
-	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE of a tag in the rules; can be repeated")
+	f.StringArrayVar(&o.tags, "tag", nil, "tag of the policy, as VALUE or NAME=VALUE; can be repeated")
 	f.StringArrayVar(&o.capabilities, "capability", nil, "name of a capability in the rules; can be repeated")
 	f.StringVar(&o.owner, "owner", "", "person who owns it, or \"nobody\"; a sign-in of the former owner ends")
 	f.StringVar(&o.note, "note", "", "note for operators; an empty one removes it")
 	f.Var(&o.watch, "watch", "report it when it has been offline for so long, such as 10m; \"never\" ends that")
 	o.items.flags(f)
+	e.suggestOwners(c)
 	return e.changing(c)
 }
 

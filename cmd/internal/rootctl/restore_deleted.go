@@ -133,6 +133,9 @@ func (e *env) missingMoment(ctx context.Context, networks []string) error {
 	}
 	deleted, _ := e.deletedNetworks(ctx, time.Time{}) // without them, the general hint stays
 	i := slices.IndexFunc(deleted, func(n *deletedNetwork) bool { return n.name == networks[0] || n.id.String() == networks[0] })
+	if i < 0 {
+		i = slices.IndexFunc(deleted, func(n *deletedNetwork) bool { return strings.EqualFold(n.name, networks[0]) })
+	}
 	if i >= 0 {
 		n := deleted[i]
 		refusal.hint = fmt.Sprintf("%s was deleted at %s; to get it back: %s", networks[0], stamp(n.deletedAt), n.undoCommand())

@@ -272,7 +272,8 @@ func TestWeekInBrowser(t *testing.T) {
 	s.says("no sentence lets laptop reach printer", "network", "rules", "explain", "home", "laptop", "printer", "tcp/9100")
 	b.job("put a device into that group", func() {
 		b.click(`th a[href$="` + all[0].id.Address.String() + `"]`)
-		b.enter("tags", "role=staff")
+		b.do(chromedp.SetValue("select[name=tag]", "role=staff"))
+		b.click("button[value=save]")
 		b.shows("laptop can now reach printer on tcp/9100")
 		b.click("#held button")
 		b.shows("saved")

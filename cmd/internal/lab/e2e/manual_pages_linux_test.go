@@ -69,8 +69,11 @@ var scenarios = map[string]scenario{
 		}},
 		{"docs/sign-in.md", []step{
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
-			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
+		{"docs/people.md", []step{{
+			at:     "sudo rootctl network invite home --replace",
+			before: "rootctl network device authorize home 77aa00dd01; rootctl network device name home 77aa00dd01 nas",
+		}}},
 		{"docs/why.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
 		{"docs/gateways.md", []step{{
 			at: `sudo rootctl network set home --add-route`,

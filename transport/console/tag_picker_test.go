@@ -1,0 +1,40 @@
+package console
+
+import (
+	"net/url"
+	"slices"
+	"testing"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// TestTagFormKeepsTags sends each form back unchanged.
+func TestTagFormKeepsTags(t *testing.T) {
+	n := admin.Network{NetworkSettings: admin.NetworkSettings{Tags: []admin.NetworkTag{
+		{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}, {Name: "guest", Value: 2}}},
+		{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}, {Name: "scan", Value: 2, Flag: true}}},
+		{ID: 3, Name: "floor"},
+	}}}
+	for _, held := range [][]admin.DeviceTag{
+		nil,
+		{{ID: 1, Value: 2}, {ID: 2, Value: 3}},
+		{{ID: 1, Value: 3}, {ID: 2, Value: 5}},
+		{{ID: 2, Value: 0}, {ID: 3, Value: 7}, {ID: 9, Value: 1}},
+	} {
+		shown, sent := newTagForm([]admin.Network{n}, held, nil), url.Values{}
+		sent.Set("tags", join(shown.Typed))
+		for _, p := range shown.Pickers {
+			for _, o := range p.Options {
+				if o.Chosen {
+					sent.Add(tagField, o.Value)
+				}
+			}
+		}
+		if got, err := readTagForm(&n, sent); err != nil || !slices.Equal(got, held) {
+			t.Errorf("%v comes back as %v: %v", held, got, err)
+		}
+	}
+	if got, err := readTagForm(&n, url.Values{tagField: {"role=staff", "role=guest"}}); err == nil {
+		t.Errorf("two values of one tag give %v", got)
+	}
+}
