@@ -205,6 +205,7 @@ func (w *worker) observe(s *session, at *path) {
 	}
 	s.observed.set(w.now)
 	s.readyStandby.Store(0)
+	s.checkRecordSoon(w.now)
 	s.considerSoon(w.now) // a new address or planet can change the decision
 	protocol, major, minor, revision := unpackVersion(s.version.Load())
 	o := fsm.Observation{

@@ -16,7 +16,6 @@ const (
 	visitEvery      = sessionShards*100/shardsPerTick + 100 // ms
 	sessionExpiry   = 3_600_000
 	contactCleaning = 10_000
-	disownedEvery   = 60_000
 	// restingSessions is so small that the limits of one tick are enough for the visits of a second.
 	restingSessions = 128
 )
@@ -196,7 +195,7 @@ func (w *worker) visit(s *session, book *rttBook) {
 	w.add(PathsEvicted, s.expire(w.now))
 	w.dropClosed(s)
 	w.rerouted(s, route)
-	if s.endProbes(w.now) || w.hasExpired(s) || w.addressTaken(s) {
+	if s.endProbes(w.now) || w.hasExpired(s) || !w.checkRecord(s) {
 		w.endSession(s)
 		return
 	}
@@ -247,18 +246,6 @@ func (w *worker) endSession(s *session) {
 	w.root.sessions.remove(s)
 	w.root.access.forget(s)
 	w.revoke(s.id.Address)
-}
-
-// addressTaken reports whether the log gave the address to another identity. The first validated identity wins on all members.
-func (w *worker) addressTaken(s *session) bool {
-	if s.checked.since(w.now) < disownedEvery {
-		return false
-	}
-	s.checked.set(w.now)
-	var rec table.Record
-	recorded := w.root.view.Peer(s.id.Address, &rec)
-	s.marks.set(markUnrecorded, !recorded)
-	return recorded && rec.Key != s.id.Key
 }
 
 // keepWarm sends an ECHO if the relay path has been silent for long. Clients since 1.10.3 send something every 225 s, but many NATs close

@@ -38,6 +38,25 @@ func TestLogKnowsThePlanetThatAClientTook(t *testing.T) {
 	})
 }
 
+// The report of a planet may be overtaken by an older one. With that planet in the log, the client would get no standby.
+func TestLogGetsAPlanetThatItHasMissed(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		c := l.client(1, "192.0.2.7:40000").attach()
+		l.publish(2000)
+		time.Sleep(2 * time.Second)
+		c.Planet = c.okHello(c.hello(nil)).Worlds
+		c.silence()
+		l.Apply(fsm.Changes{{Address: c.ID.Address, Key: c.ID.Key, Planet: 1000}})
+		if got := c.loggedPlanet(); got != 1000 {
+			t.Fatalf("the older report has not reached the log, which has planet %d", got)
+		}
+		time.Sleep(10 * time.Second)
+		if got := c.loggedPlanet(); got != 2000 {
+			t.Errorf("the log has planet %d, want 2000", got)
+		}
+	})
+}
+
 // A new planet does not wait for the next HELLO of the client. It comes as a second answer to the last request.
 func TestNewPlanetReachesAClientWithinSeconds(t *testing.T) {
 	inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
