@@ -24,6 +24,9 @@ import (
 //	  │                            ├── ECHO, hops 1 ────────►│
 //	  │◄───────────────── sample ──┤◄────────────────── OK ──┤
 //
+// A member that is behind begins no measurement, and takes no sample. Its own queue would count as distance, and the probes and handoffs
+// that follow from that would add to its load.
+//
 // The handoff manager runs the measurements, and keeps each result with the session, where it decides all further moves. This file has
 // its part. measure_probe.go has that of the rival, and measure_log.go writes the results to the log for other members.
 const (
@@ -142,7 +145,7 @@ func (c *handoffManager) measureIfDue(state *fsm.State, s *session, rec *table.R
 		c.adopt(state, s, &p, &measurement{area: now.area, rows: logged})
 		return false
 	}
-	if justMoved || !c.hasRoomForMeasurement() {
+	if justMoved || w.isBehind() || !c.hasRoomForMeasurement() {
 		s.considerSoon(w.now)
 		return false
 	}
@@ -310,6 +313,9 @@ type rttSample struct {
 
 // measured takes the round trip of any ECHO of this member.
 func (w *worker) measured(s *session, at *path, ms int64) {
+	if w.isBehind() {
+		return
+	}
 	w.inc(RTTSamples)
 	w.queueSample(s, rttSample{s.familyOf(at), w.root.member, ms})
 }

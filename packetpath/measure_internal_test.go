@@ -89,6 +89,24 @@ func TestPeersBeyondTheBudget(t *testing.T) {
 	}
 }
 
+func TestAMemberThatIsBehindDoesNotMeasure(t *testing.T) {
+	s, c, rec := crowded(t)
+	peer := sessionAt(5, rec.V4, 200, c.w.now)
+	c.w.root.samples = make(chan rttSample, 1)
+	c.w.root.pacer.Adjust(pace.Load{Fill: 1}, c.w.now)
+	if guess := c.measureIfDue(s.fsm.View().State(), peer, rec, false); guess || len(c.runs) > 0 {
+		t.Errorf("%d measurements have begun; the peer is moved by a guess: %t", len(c.runs), guess)
+	}
+	c.w.now += 10_000
+	if c.measureIfDue(s.fsm.View().State(), peer, rec, false); len(c.runs) != 1 {
+		t.Fatalf("%d measurements have begun after the member has caught up, want 1", len(c.runs))
+	}
+	c.w.root.pacer.Adjust(pace.Load{Fill: 1}, c.w.now)
+	if c.w.measured(peer, peer.v4.Load(), 900); len(c.w.root.samples) > 0 {
+		t.Error("the time in the member's own queue counts as a round trip")
+	}
+}
+
 func TestProbesDoNotAllocate(t *testing.T) {
 	b := newBench(t)
 	s, from := b.w.root.sessionsForTest()[0], b.froms[0]

@@ -166,6 +166,9 @@ func (w *worker) takeSample(s *session, peer *probedPeer, echoID uint64, from or
 	if ms == 0 {
 		return false
 	}
+	if w.isBehind() {
+		return true
+	}
 	w.inc(RTTSamples)
 	w.inc(ProbesDone)
 	w.logRoundTrip(from.addr.Addr(), &sofar)
