@@ -40,6 +40,9 @@ func (c *Checker) errorsIn(records *record.Set) []error {
 	}
 	for old, next := range c.checked.Diff(records) {
 		r := cmp.Or(next, old)
+		if r.Collection == record.LastSeen { // each device has one, which is soon written anew; a scrape must not decode them all
+			continue
+		}
 		key := [2]string{r.Collection, r.Key}
 		delete(c.unreadable, key)
 		if next == nil {
