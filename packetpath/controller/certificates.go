@@ -167,6 +167,7 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 		held, last = 0, c.steady()-seen.asked.Load() < askEvery // too early for it to have asked another member
 	}
 	to.time = c.issue(seen, to.record, held)
+	to.formerRules = c.firstSteps.formerRules(n.Network, to.record, c.steady())
 	to.checks = c.probes.flowsOf(n.ID, to.id.Address)
 	if c.frames != nil {
 		to.hops = hopConfigOf(n.Network, to.state.Feature(), to, c.self.Address)

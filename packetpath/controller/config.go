@@ -24,6 +24,8 @@ type recipient struct {
 	routes *routeState // nil or [noGateways]: those of the network
 	hops   hopConfig
 
+	formerRules []byte // that it gets in place of those of a first policy; nil: none
+
 	bindings []gateway.Binding // that its rules must have; they need routes
 
 	time       int64 // ms, of the configuration
@@ -59,6 +61,9 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		Public: n.Public, Name: n.Name, MTU: uint64(n.EffectiveMTU()), Routes: n.Routes, Addresses: addresses,
 		DNSDomain: n.DNSDomain, DNSServers: n.DNSServers, Rules: reach.Rules(n.Network, d),
 		Membership: vl2.AppendMembership(to.space.membership, &membership, signer), Ownerships: to.space.ownerships,
+	}
+	if to.formerRules != nil {
+		c.Rules = to.formerRules
 	}
 	if to.routes != nil && to.routes != noGateways {
 		c.Routes = to.routes.routes

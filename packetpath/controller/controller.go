@@ -10,6 +10,7 @@
 //	membership.go    dates certificates of membership, so that every revocation covers them
 //	presented.go     checks the certificate that a device brings to a cut-off member
 //	follow.go        finds the devices that a change of the log concerns
+//	first_policy.go  sends the first policy of a large network in two steps
 //	reasons.go       why devices get a push, and the priority and the retries of each reason
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
 //	shutout.go       lists the devices whose certificates must be revoked; shutout_config.go stops those of bulk work at once
@@ -95,6 +96,7 @@ type Controller struct {
 	waiting packetpath.Bucket         // limits replacements in full lists of waiting devices
 
 	deliveries    *deliveries
+	firstSteps    firstSteps
 	helpWanted    chan struct{} // unbuffered: see [worker.help]
 	confirmations chan confirmation
 	messages      messageQueue // for which somebody waits

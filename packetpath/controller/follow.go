@@ -78,7 +78,7 @@ func (f *follower) mayRest() bool {
 			return false
 		}
 	}
-	return len(f.outboxes) == 0
+	return len(f.outboxes) == 0 && f.firstSteps.isEmpty()
 }
 
 type follower struct {
@@ -111,6 +111,7 @@ func (f *follower) notify(state *fsm.State) {
 	if state.Networks != f.old {
 		f.changes(state)
 	}
+	f.endFirstSteps()
 	f.followGateways(state)
 	f.history.advance(routeBasis{f.old, f.gateways})
 	f.checkLANs(state, time.Now())
@@ -151,7 +152,7 @@ func (f *follower) changes(state *fsm.State) {
 			continue
 		}
 		if was != nil {
-			f.networkChanged(was, n)
+			f.networkChanged(old, was, n)
 		}
 		if was == nil || (was.Public && !n.Public) { // its devices did not get the revocations, or did not need them
 			f.shutOut.repeat(n.ID, state.CertificateTime())
@@ -174,7 +175,7 @@ func (f *follower) changes(state *fsm.State) {
 	}
 }
 
-func (f *follower) networkChanged(was, n *network.Entry) {
+func (f *follower) networkChanged(old *network.Set, was, n *network.Entry) {
 	if was.Network == n.Network && slices.Equal(was.Bridges, n.Bridges) {
 		return
 	}
@@ -186,6 +187,9 @@ func (f *follower) networkChanged(was, n *network.Entry) {
 		if hasNewRoutes {
 			r = reasonPolicyAndRoutes
 		}
+	}
+	if r == reasonPolicy && f.beginFirstStep(old, was, n) {
+		r = reasonPolicyTags
 	}
 	f.deliveries.toNetwork(n.ID, r, f.changedAt(), time.Now())
 

@@ -19,6 +19,7 @@ const (
 	reasonNetwork                       // a setting of the network has changed
 	reasonPolicy                        // the same, and the policy may give other tags
 	reasonPolicyAndRoutes               // the same, and routes have changed, too
+	reasonPolicyTags                    // it gets the tags of a first policy, whose rules follow
 	reasonDeletion                      // the network is gone
 	reasonClock                         // other devices would refuse its certificates, because their time has made a step
 	reasonRenewal                       // it does not ask, and its certificates are getting old
@@ -75,6 +76,7 @@ var schedules = [reasonCount]schedule{
 	reasonNetwork:         {name: "network", priority: priorityBulk, retries: bulkRetries},
 	reasonPolicy:          {name: "policy", priority: priorityBulk, retries: bulkRetries, rounds: tagRounds},
 	reasonPolicyAndRoutes: {name: "policy_and_routes", priority: priorityBulk, retries: bulkRetries, rounds: tagAndRouteRounds},
+	reasonPolicyTags:      {name: "policy_tags", priority: priorityBulk, retries: bulkRetries},
 	reasonDeletion:        {name: "deletion", priority: priorityBulk, retries: bulkRetries},
 	reasonClock:           {name: "clock", priority: priorityBulk, retries: bulkRetries},
 	reasonRenewal:         {name: "renewal", priority: priorityBulk, retries: bulkRetries},

@@ -40,6 +40,13 @@ func (q *deliveries) beginWalk(id vl2.NetworkID, c cause, deleted *network.Set) 
 	q.wake()
 }
 
+// isWalking reports whether devices of a network still wait for their turn.
+func (q *deliveries) isWalking(id vl2.NetworkID, r reason) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.walks[walkKey{id, r}] != nil
+}
+
 // walkOn returns the next devices of each walk with a priority. ok is false if there is no such walk.
 func (q *deliveries) walkOn(p priority, view *fsm.View) (targets []target, ok bool) {
 	q.mu.Lock()
