@@ -396,7 +396,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 	alone := len(via) == 0 && near == nil
 	direct := try == 0 || alone && try < 3 // the NAT may still be open from the time before this member restarted
 	if o.of.Dead == restored {
-		to, listed := c.successors.of(rec.Planet, o.v4, o.v6)
+		to, listed := c.successors.of(&rec, o.v4, o.v6)
 		if to != w.root.member {
 			o.of.Peers-- // another member takes it now
 			return

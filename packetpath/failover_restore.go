@@ -40,12 +40,13 @@ type successor struct {
 	id     table.MemberID
 	up     int64
 	planet [2]uint64 // by family: timestamp of the first planet that lists it, 0: none
+	shares bool      // there are too many peers for one member
 }
 
 func successorsOf(state *fsm.State) (all successors) {
 	for i := range state.Members {
 		m := &state.Members[i]
-		h := successor{m.ID, m.Up, [2]uint64{m.PlanetOf(false), m.PlanetOf(true)}}
+		h := successor{m.ID, m.Up, [2]uint64{m.PlanetOf(false), m.PlanetOf(true)}, state.Peers > successorTakes}
 		if m.Status == fsm.StatusUp && !m.Draining() && h.planet != [2]uint64{} {
 			all = append(all, h)
 		}
@@ -56,22 +57,23 @@ func successorsOf(state *fsm.State) (all successors) {
 
 // of returns the member that takes a peer: the first one that the planet of the peer lists in one of its families, or else the first one.
 // It returns 0 if there is none. All members compute the same. A member that comes later takes only peers that no earlier member could
-// take.
-func (all successors) of(planet uint64, v4, v6 bool) (found table.MemberID, listed bool) {
+// take. In a large cluster, it also takes an equal share of the others, and no peer changes between two earlier members.
+func (all successors) of(rec *table.Record, v4, v6 bool) (found table.MemberID, listed bool) {
+	highestLot := 0.0
 	for i := range all {
 		h := &all[i]
 		for family, has := range [2]bool{v4, v6} {
-			since := h.planet[family]
+			since, lot := h.planet[family], lotOf(rec.Address, h.id)
 			switch {
-			case !has || since == 0:
-			case planet == 0 || planet >= since:
-				return h.id, true
-			case found == 0:
-				found = h.id
+			case !has || since == 0: // the peer cannot use it in this family
+			case rec.Planet != 0 && rec.Planet < since:
+				found = cmp.Or(found, h.id)
+			case !listed || (h.shares && lot > highestLot):
+				found, listed, highestLot = h.id, true, lot
 			}
 		}
 	}
-	return found, false
+	return found, listed
 }
 
 // inherit takes this member's share of the peers of the previous epoch. It does so again whenever the successors change.
@@ -132,7 +134,7 @@ func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lo
 		if r.LastSeen > before {
 			return
 		}
-		if to, _ := c.successors.of(r.Planet, o.v4, o.v6); to != c.w.root.member {
+		if to, _ := c.successors.of(r, o.v4, o.v6); to != c.w.root.member {
 			return
 		}
 		if _, ok := attachedAnywhere(state, r); !ok {

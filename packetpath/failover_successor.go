@@ -39,12 +39,17 @@ type candidate struct {
 // successorFor returns the member that takes a stranded peer. It returns 0 if the planet of the peer lists none of the members that are up.
 // It never returns the member without.
 func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, without table.MemberID) table.MemberID {
+	return r.rulesOf(state).successor(rec, v4, v6, without)
+}
+
+func (c *rules) successor(rec *table.Record, v4, v6 bool, without table.MemberID) table.MemberID {
+	state := c.state
 	var p steer.Peer
 	steerRecord(&p, state, rec, !v4)
 	var terms [usualMembers]steer.Terms
 	var space [usualMembers]candidate
 	candidates := space[:0]
-	for _, t := range r.rulesOf(state).table.AppendTerms(terms[:0], &p) {
+	for _, t := range c.table.AppendTerms(terms[:0], &p) {
 		m, ok := state.Member(table.MemberID(t.Member))
 		if !ok || m.ID == without || m.Status != fsm.StatusUp || m.Draining() {
 			continue
@@ -53,11 +58,32 @@ func (r *Root) successorFor(state *fsm.State, rec *table.Record, v4, v6 bool, wi
 			candidates = append(candidates, newCandidate(m, &t, rec.Address))
 		}
 	}
-	stranded := 0
-	if m, ok := state.Member(without); ok && m.Health != nil {
-		stranded = int(m.Health.Sessions)
+	return chooseSuccessor(candidates, reportedSessions(state, without), lotOf(rec.Address, without))
+}
+
+func reportedSessions(state *fsm.State, id table.MemberID) int {
+	if m, ok := state.Member(id); ok && m.Health != nil {
+		return int(m.Health.Sessions)
 	}
-	return chooseSuccessor(candidates, stranded, lotOf(rec.Address, without))
+	return 0
+}
+
+// shareOfDrain returns the target for a peer of a draining member that is too large for one successor. It returns 0 if the steering rules
+// decide. They see the load of a target only after seconds, when it has got all peers of the drain. The successor also has the key of
+// the peer already.
+func (c *rules) shareOfDrain(rec *table.Record, v6 bool, from table.MemberID) table.MemberID {
+	if reportedSessions(c.state, from) <= successorTakes {
+		return 0
+	}
+	to := c.successor(rec, !v6, v6, from)
+	if other, ok := c.state.Attached(rec, !v6); ok && other != from {
+		to = other // both families of a peer belong to one member
+	}
+	hasFailedThere := rec.Handoff.Fails > 0 && rec.Handoff.Failed == to
+	if hasFailedThere || c.state.MayHandOff(rec, v6, from, epochOf(rec, v6), to) != fsm.Accepted {
+		return 0
+	}
+	return to
 }
 
 func newCandidate(m *fsm.Member, t *steer.Terms, peer vl1.Address) candidate {

@@ -126,12 +126,18 @@ func (w *worker) target(state *fsm.State, rec *table.Record, v6 bool, m Measurem
 
 // wanted returns the member that should serve a peer that is attached here, 0: this one.
 func (w *worker) wanted(state *fsm.State, a vl1.Address, words *table.Words, v6 bool, m Measurement) (to table.MemberID) {
+	isDraining := drains(state, w.root.member)
+	if isDraining {
+		if to = w.root.rulesOf(state).shareOfDrain(w.unpack(a, words), v6, w.root.member); to != 0 && w.around.hears(to) {
+			return to
+		}
+	}
 	if w.root.steer != nil {
 		to = w.root.steer(state, w.unpack(a, words), v6)
 	} else {
 		to = table.MemberID(w.decide(state, a, words, v6, m).Target)
 	}
-	if to == 0 && drains(state, w.root.member) {
+	if to == 0 && isDraining {
 		to = fallbackTarget(state, w.unpack(a, words), v6, w.root.member)
 	}
 	return to

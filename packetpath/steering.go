@@ -1,6 +1,7 @@
 package packetpath
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"net/netip"
@@ -341,9 +342,24 @@ func (c *rules) drainTarget(rec table.Record, v6 bool, from table.MemberID) (to 
 	rec.Handoff = table.Handoff{}
 	var p steer.Peer
 	steerRecord(&p, c.state, &rec, v6)
-	if to = table.MemberID(c.table.Decide(&p).Target); to == 0 {
-		return fallbackTarget(c.state, &rec, v6, from), -1, -1
+	best, share := table.MemberID(c.table.Decide(&p).Target), c.shareOfDrain(&rec, v6, from)
+	if best == 0 {
+		return cmp.Or(share, fallbackTarget(c.state, &rec, v6, from)), -1, -1
 	}
 	before, after = c.table.Costs(&p)
-	return to, before, after
+	if share == 0 || share == best {
+		return best, before, after
+	}
+	return share, before, c.costAt(&p, share)
+}
+
+// costAt returns the round trip of a peer to a member in µs, -1 if unknown.
+func (c *rules) costAt(p *steer.Peer, id table.MemberID) int32 {
+	var space [usualMembers]steer.Terms
+	for _, t := range c.table.AppendTerms(space[:0], p) {
+		if t.Member == uint16(id) && !t.Unknown {
+			return int32(t.Cost)
+		}
+	}
+	return -1
 }
