@@ -30,6 +30,9 @@ func ParsePerson(text string) (string, error) {
 // PeopleIn returns the people whom a text names, as [ParsePerson] writes them. Earlier releases have stored owners as they were pasted, so
 // a stored owner can name several.
 func PeopleIn(text string) []string {
+	if isStoredAddress(text) { // a search reads the owners of all devices
+		return []string{text}
+	}
 	isInvisible := func(c rune) bool { return unicode.IsSpace(c) || unicode.Is(unicode.Cf, c) }
 	text = strings.TrimFunc(text, isInvisible)
 	if strings.HasPrefix(text, accountPrefix) {
@@ -48,6 +51,13 @@ func PeopleIn(text string) []string {
 	return nil
 }
 
+// isStoredAddress reports whether a text is certainly one address in its stored form.
+func isStoredAddress(text string) bool {
+	isPlain := func(part string) bool { return part != "" && strings.Trim(part, "abcdefghijklmnopqrstuvwxyz0123456789._+-") == "" }
+	user, domain, _ := strings.Cut(text, "@")
+	return isPlain(user) && isPlain(domain) && !strings.HasPrefix(text, ".") && !strings.HasSuffix(text, ".")
+}
+
 // mailAddressesIn is more lenient than net/mail, which refuses what people paste from chats, links and spreadsheets.
 func mailAddressesIn(text string) (addresses []string) {
 	if closed := strings.NewReplacer(" @ ", "@", " @", "@", "@ ", "@").Replace(text); !strings.Contains(closed, " ") {
@@ -57,10 +67,12 @@ func mailAddressesIn(text string) (addresses []string) {
 		return strings.ContainsRune(` ,;:<>()[]"“”„«»`, c) || unicode.Is(unicode.Cf, c)
 	}
 	for word := range strings.FieldsFuncSeq(text, separates) {
+		if user, rest, isAddress := strings.Cut(word, "@"); isAddress {
+			rest, _, _ = strings.Cut(rest, "?") // the subject of a mailto link
+			word = user + "@" + rest
+		}
 		parts := []string{word}
-		if at := strings.Index(word, "@"); at >= 0 && strings.Contains(word[at:], "?") { // the subject of a mailto link
-			parts[0] = word[:at+strings.Index(word[at:], "?")]
-		} else if strings.Count(word, "@") > 1 {
+		if strings.Count(word, "@") > 1 {
 			parts = strings.FieldsFunc(word, func(c rune) bool { return strings.ContainsRune("/|&", c) })
 		}
 		for _, part := range parts {

@@ -157,7 +157,11 @@ func blockedText(q *request, source admin.SignIn, p *admin.Person) string {
 	const mostNamed = 30
 	var ended []string
 	for _, h := range cmp.Or(p.Holdings, new(admin.Holdings)).Items {
-		ended = append(ended, nounOf(h.Kind)+" "+h.Name)
+		text := nounOf(h.Kind) + " " + h.Name
+		if h.Kind == admin.HoldingDevice && h.Detail != "" {
+			text += " (" + h.Detail + ")"
+		}
+		ended = append(ended, text)
 	}
 	if len(ended) > mostNamed {
 		ended = append(ended[:mostNamed], fmt.Sprint(len(ended)-mostNamed, " more"))

@@ -145,8 +145,12 @@ func (n *named) describeDevice(s *fsm.State, d *network.Device) admin.Holding {
 	default:
 		h.State = admin.DevicePrepared
 	}
-	if d.Account == "" && !slices.Equal(admin.PeopleIn(d.Owner), []string{d.Owner}) {
-		h.Detail = fmt.Sprintf("its owner is stored as %q, which policies do not match: give it to %s again", d.Owner, n.name)
+	in, _ := s.Networks.Network(d.Network) // each device has one
+	switch {
+	case in.Public:
+		h.Detail = "the network is public, so a block does not keep the device out"
+	case d.Account == "" && !slices.Equal(admin.PeopleIn(d.Owner), []string{d.Owner}):
+		h.Detail = fmt.Sprintf("its owner is stored as %q, which a policy does not take for %s", d.Owner, n.name)
 	}
 	return h
 }
@@ -247,7 +251,7 @@ func (a *Service) endHoldings(ctx context.Context, what string, who *named, type
 		}
 		h.State = admin.HoldingEnded
 		if h.Kind == admin.HoldingDevice || h.Kind == admin.HoldingAccount {
-			h.State, h.Detail = admin.DeviceBlocked, ""
+			h.State = admin.DeviceBlocked
 		}
 		ended = append(ended, h)
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os/exec"
 	"path"
 	"regexp"
 	"strings"
@@ -26,7 +27,10 @@ func TestOffboarding(t *testing.T) {
 	_, forAnn := s.invite("--owner", "Ann Lee <Ann@example.net>", "--uses", "2", "--name", "laptop")
 	v.gets(http.StatusOK, "is in the network", "POST "+forAnn+"/redeem", deviceForm(all[0]))
 	s.refuses("2 addresses", "network", "device", "give", "home", "laptop", "ann@example.net, ben@example.net")
-	s.says("ann@example.net", "__complete", "network", "invite", "home", "--owner", "a")
+	typed := []string{"__complete", "--data-dir", m.DataDir, "network", "invite", "home", "--owner", "a"}
+	if names, err := exec.CommandContext(t.Context(), s.bin.rootctl(), typed...).Output(); !strings.Contains(string(names), "ann@example.net") {
+		t.Errorf("the shell completes %q: %v", names, err)
+	}
 
 	bearer := s.bearer("ann", "--owner", "mailto:ann@example.net", "--role", "everything")
 	var byAnn admin.NewInvitation
@@ -62,7 +66,7 @@ func TestOffboarding(t *testing.T) {
 	if !strings.Contains(page, "API token ann, operator certificate Ann@example.net, join token "+join.ID) {
 		t.Errorf("the page does not list all:\n%s", page)
 	}
-	s.says("ann@example.net blocked", "changes", "--what", "ann@example.net blocked") // a read waits until this member has the change
+	s.says("API token ann: removed", "changes", "--by", "boss") // a read waits until this member has the change
 	for _, when := range []string{"blocked", "unblocked"} {
 		if code, _ := all[0].join(t, s.home); code != vl1.ErrorAccessDenied {
 			t.Errorf("%s: the device gets %v", when, code)
@@ -104,7 +108,7 @@ func TestReplaceDevice(t *testing.T) {
 		v.gets(http.StatusOK, `"matches":1`, "GET /v1/devices-page?search="+word, "", bearer...)
 	}
 	backup := path.Join(t.TempDir(), "before.rootd")
-	s.ctl("backup", "save", backup)
+	s.ctl("backup", "save", backup, "--no-secrets")
 
 	v.gets(http.StatusOK, "token desk", "POST /login", form("token", strings.TrimPrefix(bearer[1], "Bearer ")))
 	v.gets(http.StatusOK, ">Replace</button>", fmt.Sprintf("GET /networks/%s/devices/%s", home, old.Address), "")
