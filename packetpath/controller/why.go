@@ -54,7 +54,8 @@ func badQuestion(text, hint string) error {
 }
 
 func (in *inquiry) question(query *admin.WhyQuery) (*why.Question, error) {
-	traffic, err := why.ParseTraffic(query.Protocol)
+	acl, _ := in.described.ACL() // without a policy, it still knows the usual ports
+	traffic, err := why.ParseNamedTraffic(query.Protocol, acl)
 	if err != nil {
 		return nil, badQuestion(err.Error(), "")
 	}

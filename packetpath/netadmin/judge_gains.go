@@ -93,17 +93,35 @@ func (r *review) tellReach() guard.Finding {
 			l.addGainsByRules(found)
 			continue
 		}
+		r.warnOfSideEffects(c, found)
 		l.addChanges("reach-gained", found.Gains)
-		const most = 8
+		const most = 100
 		l.addChanges("reach-lost", found.Losses[:min(len(found.Losses), most)])
 		if more := len(found.Losses) - most; more > 0 {
-			l.addf("reach-lost", "", "there are %d more such losses", more)
+			text := fmt.Sprintf("there are %d more such losses", more)
+			l.add(admin.Effect{Kind: "reach-lost", Text: text, Reach: &admin.ReachChange{Summary: text}})
 		}
 		if !found.Complete {
 			l.addf("reach-gained", "", notAllCompared)
 		}
 	}
 	return guard.Finding{Effects: l.all}
+}
+
+// warnOfSideEffects makes a warning of gains and losses that follow from a name, an address or a route. An operator who edits the policy,
+// or the tags or the owner of a device, expects them.
+func (r *review) warnOfSideEffects(c *changedNetwork, found reach.Comparison) {
+	isRenamed := func(d changedDevice) bool { return d.staysIn() && d.was.Name != d.is.Name }
+	editsRights := c.old.Policy != c.n.Policy || !c.differsIn(PolicyMeaning)
+	if r.isByOperator() && editsRights && !slices.ContainsFunc(c.devices, isRenamed) {
+		return
+	}
+	for _, change := range slices.Concat(found.Gains, found.Losses) {
+		if change.Reach.Warning == "" {
+			change.Reach.Warning = "as a side effect, this changes who reaches whom"
+			return
+		}
+	}
 }
 
 const notAllCompared = "the devices differ in too many ways to compare all pairs, so others may gain or lose something, too"
@@ -120,7 +138,7 @@ func (l *effectList) addGainsByRules(found reach.Comparison) {
 
 func (l *effectList) addChanges(kind string, changes []reach.Change) {
 	for _, c := range changes {
-		l.add(admin.Effect{Kind: kind, Text: c.Text, Device: c.Device, Devices: c.Devices})
+		l.add(admin.Effect{Kind: kind, Text: c.Text, Device: c.Device, Devices: c.Devices, Reach: c.Reach})
 	}
 }
 

@@ -37,7 +37,7 @@ func (svc *Service) settlePolicy(n *network.Network, q *network.Change) error {
 		svc.setLevel6Fields(q, described)
 		return nil
 	case q.Set&network.NetworkPolicy == 0 && !sameRuleSettings(n, next):
-		const hint = "change the policy, or replace it by rules, with rootctl network rules set or in the console"
+		const hint = "change the policy, or replace it by rules, with rootctl network policy set or in the console"
 		return admin.Refuse("", "the network has a policy, which these rules would overwrite", hint)
 	case q.Set&network.NetworkPolicy == 0:
 		return nil

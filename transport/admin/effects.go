@@ -10,12 +10,36 @@ import (
 
 // Effect is something that a change does to devices, and that its author may not have meant. It cuts devices off, or it cannot work.
 type Effect struct {
-	Kind    string      `json:"kind"`              // for programs, such as "address-lost"
-	Subject string      `json:"subject,omitempty"` // the route, pool or address that it is about
-	Text    string      `json:"text"`              // one sentence for people
-	Device  vl1.Address `json:"device,omitzero"`   // the affected device, or the first of several
-	Devices int         `json:"devices,omitempty"` // how many devices it stands for; 0: it is about the network
-	Minor   bool        `json:"minor,omitempty"`   // it is good to know, but not a reason to stop the change
+	Kind    string       `json:"kind"`              // for programs, such as "address-lost"
+	Subject string       `json:"subject,omitempty"` // the route, pool or address that it is about
+	Text    string       `json:"text"`              // one sentence for people
+	Device  vl1.Address  `json:"device,omitzero"`   // the affected device, or the first of several
+	Devices int          `json:"devices,omitempty"` // how many devices it stands for; 0: it is about the network
+	Minor   bool         `json:"minor,omitempty"`   // it is good to know, but not a reason to stop the change
+	Reach   *ReachChange `json:"reach,omitempty"`   // set for a gain or a loss of access under a policy
+}
+
+// ReachChange is a gain or a loss of access, in the words of the policy. It is a warning only if Warning is set.
+type ReachChange struct {
+	Gain    bool      `json:"gain"`
+	Summary string    `json:"summary"` // such as "guests (3 devices) can now reach printer on tcp/9100"
+	From    ReachSide `json:"from,omitzero"`
+	To      ReachSide `json:"to,omitzero"`
+	Warning string    `json:"warning,omitempty"` // why the author of the change may not expect it
+}
+
+// ReachSide is the devices at one end of a [ReachChange]. It is empty if the summary names them all.
+type ReachSide struct {
+	Devices int      `json:"devices"`
+	Names   []string `json:"names"` // of up to 500 of them
+}
+
+// Warning returns what an operator must be warned of, or "" for a gain or a loss that the change asks for.
+func (e *Effect) Warning() string {
+	if e.Reach != nil {
+		return e.Reach.Warning
+	}
+	return e.Text
 }
 
 // Warnings returns the texts of effects.

@@ -19,7 +19,7 @@ type WhyQuery struct {
 	Network  vl2.NetworkID `path:"id"`
 	From     string        `query:"from"`     // a device: its name, its address, or one of its IP addresses
 	To       string        `query:"to"`       // the same, or a service, any IP address, or "internet"
-	Protocol string        `query:"protocol"` // tcp/PORT, udp/PORT or icmp; empty: icmp
+	Protocol string        `query:"protocol"` // tcp/PORT, udp/PORT, icmp, or a name such as ssh; empty: icmp
 }
 
 // Diagnosis is the answer to a [WhyQuery].

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"strings"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -12,15 +13,21 @@ const clusterTab = "/servers"
 func clusterMenu() []item {
 	return []item{
 		{"/servers", "Overview"},
-		{"/members", "Members"},
 		{"/backups", "Backups"},
 		{"/upgrade", "Upgrade"},
-		{"/map", "Map"},
-		{"/planet", "Planet"},
-		{"/peers", "Connections"},
 		{"/tokens", "API tokens"},
 		{"/webhooks", "Webhooks"},
 	}
+}
+
+// clusterPart returns the item of [clusterMenu] that a URL belongs to. The overview links to the pages that have none.
+func clusterPart(url string) string {
+	for _, part := range clusterMenu() {
+		if strings.HasPrefix(url, part.Path) {
+			return part.Path
+		}
+	}
+	return clusterTab
 }
 
 // membersData is the members, and the tokens with which others may join.
@@ -32,7 +39,7 @@ type membersData struct {
 // memberList is the page to add a member. Only rootctl makes the token, because a machine that joins gets the secrets of the root.
 func memberList() *page {
 	return &page{
-		path: "/members", template: "members.html", title: "Members", tab: clusterTab, every: 2 * time.Second, show: showMembers,
+		path: "/members", template: "members.html", title: "Add a server", tab: clusterTab, every: 2 * time.Second, show: showMembers,
 		manual: "members.md",
 		do:     map[string]action{"revoke": {everything, revokeJoinToken}},
 	}

@@ -222,8 +222,8 @@ func TestClusterPages(t *testing.T) {
 	web, l := serve(t, &member{name: "x"})
 	c := browser(t, web, l, admin.ConsoleLook)
 	for path, texts := range map[string][]string{ // with a leading !, the page must not have it
-		"/backups": {"Restorable up to 2026-01-02 03:04:05Z", "rootctl restore"},
-		"/upgrade": {"their turn: 1 of 2", "done x", "!driver", "!an earlier step", "!finalize"},
+		"/backups": {`Restorable up to <time datetime="2026-01-02T03:04:05Z">`, `--at "2026-01-02 03:04:05Z"`},
+		"/upgrade": {"have begun: 1 of 2", "done x", "!driver", "!an earlier step", "!finalize"},
 		"/members": {"sudo rootctl token create", "!Revoke"},
 	} {
 		_, body := ask(t, c, http.MethodGet, web.URL+path, nil)

@@ -17,7 +17,7 @@ import (
 func selectionActions() map[string]action {
 	return map[string]action{
 		"authorize": {networks, changeSelection("%s authorized", always(authorize))},
-		"refuse":    {networks, changeSelection("%s refused", always(block))},
+		"refuse":    {networks, changeSelection("%s blocked", always(block))},
 		"shut-out":  {networks, changeSelection("%s blocked", always(block))},
 		"forget":    {networks, forgetSelection},
 		"edit":      {networks, changeSelection("%s changed", readSelectionFields)},
@@ -219,14 +219,14 @@ func (q *request) reviewAll(all []admin.DeviceChanges) (held error) {
 	if len(all) == 1 {
 		return nil // saving it includes the review
 	}
-	var warnings []string
+	var effects []admin.Effect
 	for i := range all {
 		wasHeld := q.held
 		_, err := q.review(&admin.Proposal{Devices: &all[i]})
 		switch {
 		case q.held != wasHeld:
-			warnings, held = append(warnings, q.held.Warnings...), err
-			q.held.Warnings = warnings
+			effects, held = append(effects, q.held.Effects...), err
+			q.held.Effects = effects
 		case err != nil:
 			q.held = nil
 			return err

@@ -38,7 +38,7 @@ func importTable(dryRun bool) func(*request) (string, error) {
 	return inNetwork(func(q *request, n *admin.Network) (string, error) {
 		importer, ok := q.Source.(admin.DeviceImporter)
 		if !ok {
-			return "", &admin.Error{Status: http.StatusNotImplemented, Why: "this member does not import tables"}
+			return "", &admin.Error{Status: http.StatusNotImplemented, Why: "this server does not import tables"}
 		}
 		table, err := q.uploadedTable()
 		if err != nil {

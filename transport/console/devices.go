@@ -21,7 +21,7 @@ type peersData struct {
 // peerList is the page with all devices that use the root, whether they are in a network or not.
 func peerList() *page {
 	return &page{
-		path: "/peers", template: "peers.html", title: "Connections", tab: clusterTab,
+		path: "/peers", template: "peers.html", title: "Connected devices", tab: clusterTab,
 		manual: "clients.md",
 		show: func(q *request) (any, error) {
 			d := &peersData{Search: strings.TrimSpace(q.FormValue("search")), Page: q.FormValue("page"), Old: q.FormValue("old") != ""}

@@ -18,12 +18,59 @@ const planField = "confirmed-plan"
 
 // heldChange is a change that waits for its confirmation.
 type heldChange struct {
-	Warnings []string
-	Form     url.Values // sending it makes the change
+	Effects []admin.Effect
+	Lines   []changedLine // of the policy
+	Form    url.Values    // sending it makes the change
 }
 
-// review returns the warnings of a change before it is made. Its error ends the action, and the page then shows the held change.
-func (q *request) review(p *admin.Proposal) ([]string, error) {
+// reviewAlways is the value of [reviewField] for a change that waits for its confirmation whatever its effects are.
+const reviewAlways = "always"
+
+// effectSummary is effects in the order in which a page shows them.
+type effectSummary struct {
+	Gains, Losses, MoreLosses []*admin.ReachChange
+	Warnings, Notes           []string
+}
+
+func summarize(effects []admin.Effect) *effectSummary {
+	const mostLosses = 8
+	s := new(effectSummary)
+	for _, e := range effects {
+		switch {
+		case e.Reach == nil: // it has only a text
+		case e.Reach.Gain:
+			s.Gains = append(s.Gains, e.Reach)
+		case len(s.Losses) < mostLosses:
+			s.Losses = append(s.Losses, e.Reach)
+		default:
+			s.MoreLosses = append(s.MoreLosses, e.Reach)
+		}
+		switch warning := e.Warning(); {
+		case warning == "" || slices.Contains(s.Warnings, warning): // nothing to add
+		case e.Minor:
+			s.Notes = append(s.Notes, warning)
+		default:
+			s.Warnings = append(s.Warnings, warning)
+		}
+	}
+	return s
+}
+
+// unexpected replaces the gains and losses among the warnings of an answer with the reasons to warn of them, if there are any.
+func unexpected(warnings []string, reviewed []admin.Effect) (all []string) {
+	for _, w := range warnings {
+		if i := slices.IndexFunc(reviewed, func(e admin.Effect) bool { return e.Text == w }); i >= 0 {
+			w = reviewed[i].Warning()
+		}
+		if w != "" && !slices.Contains(all, w) {
+			all = append(all, w)
+		}
+	}
+	return all
+}
+
+// review returns the effects of a change before it is made. Its error ends the action, and the page then shows the held change.
+func (q *request) review(p *admin.Proposal) ([]admin.Effect, error) {
 	source, ok := q.Source.(admin.Previews)
 	if !ok {
 		return nil, nil
@@ -32,16 +79,19 @@ func (q *request) review(p *admin.Proposal) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	warnings := admin.Warnings(preview.Effects)
-	if !q.PostForm.Has(reviewField) || !slices.ContainsFunc(preview.Effects, func(e admin.Effect) bool { return !e.Minor }) {
-		return warnings, nil
+	matters := slices.ContainsFunc(preview.Effects, func(e admin.Effect) bool { return !e.Minor })
+	if !q.PostForm.Has(reviewField) || (!matters && q.PostForm.Get(reviewField) != reviewAlways) {
+		return preview.Effects, nil
 	}
-	q.held = &heldChange{Warnings: warnings, Form: maps.Clone(q.PostForm)}
+	q.held = &heldChange{Effects: preview.Effects, Form: maps.Clone(q.PostForm)}
 	q.held.Form.Del(reviewField)
 	if preview.Before != nil {
 		q.held.Form.Set(planField, preview.Before.ID.String()+preview.Plan)
 	}
-	return nil, admin.Refuse("", "nothing was changed: "+strings.Join(warnings, "; "), "")
+	if preview.Before != nil && preview.After != nil && preview.Before.Policy != "" {
+		q.held.Lines = changedLines(preview.Before.Policy, preview.After.RulesText())
+	}
+	return nil, admin.Refuse("", "nothing was changed: the change waits for its confirmation", "")
 }
 
 // confirmedPlan returns the plan that was confirmed for a network, or "". One form can change several networks.
@@ -61,14 +111,15 @@ func (q *request) saveChange(c *admin.Change, done string) (string, error) {
 		return "", err
 	}
 	c.Plan = q.confirmedPlan(c.ID)
-	if _, err := q.review(&admin.Proposal{Change: c}); err != nil {
+	effects, err := q.review(&admin.Proposal{Change: c})
+	if err != nil {
 		return "", err
 	}
 	n, err := q.ChangeNetwork(q.recordedAs("change network: "+c.Detail()), c)
 	if err != nil || n == nil {
 		return done, err
 	}
-	return withWarnings(done, n.Warnings), nil
+	return withWarnings(done, unexpected(n.Warnings, effects)), nil
 }
 
 // saveDevices is [request.saveChange] for devices. The warnings come from the review, because the answer lacks forgotten devices.
@@ -77,19 +128,16 @@ func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, erro
 		return "", err
 	}
 	c.Plan = q.confirmedPlan(c.Network)
-	warnings, err := q.review(&admin.Proposal{Devices: c})
+	effects, err := q.review(&admin.Proposal{Devices: c})
 	if err != nil {
 		return "", err
 	}
 	changed, err := q.ChangeDevices(q.recordedAs("change devices: "+c.Detail()), c)
+	warnings := admin.Warnings(effects)
 	for i := range changed {
-		for _, w := range changed[i].Warnings {
-			if !slices.Contains(warnings, w) {
-				warnings = append(warnings, w)
-			}
-		}
+		warnings = append(warnings, changed[i].Warnings...)
 	}
-	return withWarnings(done, warnings), err
+	return withWarnings(done, unexpected(warnings, effects)), err
 }
 
 const warningMark = ". Warning: "

@@ -79,10 +79,10 @@ func NewLogins(o Options, log *slog.Logger) *Logins {
 func (l *Logins) OpenConsole(ctx context.Context, q admin.ConsoleRequest) (*admin.ConsoleLink, error) {
 	const what = "open console"
 	if l.o.Missing != "" {
-		return nil, admin.Refuse(what, "this member does not serve the web console: "+l.o.Missing, "correct [console] in the configuration, and restart rootd")
+		return nil, admin.Refuse(what, "this server does not serve the web console: "+l.o.Missing, "correct [console] in the configuration, and restart rootd")
 	}
 	if !l.o.Address.IsValid() {
-		return nil, admin.Refuse(what, "this member does not serve the web console", "set console.listen, and restart rootd")
+		return nil, admin.Refuse(what, "this server does not serve the web console", "set console.listen, and restart rootd")
 	}
 	if q.Role == "" {
 		q.Role = admin.ConsoleEverything

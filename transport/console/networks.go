@@ -14,7 +14,6 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/vl2"
-	"github.com/rootd/rootd/transport/vl2/rules"
 )
 
 // perPage is how many devices a page lists.
@@ -170,13 +169,13 @@ func saveNetwork(q *request) (string, error) {
 	}
 	f := q.PostForm
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
-	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign, &c.DNS)
+	c.Mark(&c.Name, &c.Public, &c.Broadcast, &c.MTU, &c.MulticastLimit, &c.Assign)
 	c.Name, c.Public, c.Broadcast = strings.TrimSpace(f.Get("name")), f.Has("public"), f.Has("broadcast")
 	c.Assign = admin.Assign{IPv4: f.Has("ipv4"), IPv6: f.Has("ipv6"), RFC4193: f.Has("rfc4193"), SixPlane: f.Has("6plane")}
 	mtu, mtuErr := readNumber(f, "mtu", "the MTU", 16)
 	limit, limitErr := readNumber(f, "limit", "the multicast limit", 32)
 	c.MTU, c.MulticastLimit = uint16(mtu), uint32(limit)
-	var poolsErr, dnsErr, watchesErr error
+	var poolsErr, watchesErr error
 	c.Pools, poolsErr = admin.ReadAll(admin.SplitList(f.Get("pools")), admin.ParsePool)
 	if !slices.Equal(c.Pools, n.Pools) {
 		c.Mark(&c.Pools)
@@ -185,8 +184,7 @@ func saveNetwork(q *request) (string, error) {
 	if f.Has("watches") && !slices.Equal(c.Watches, n.Watches) {
 		c.Mark(&c.Watches)
 	}
-	c.DNS, dnsErr = admin.ParseDNS(strings.Fields(f.Get("dns")))
-	err = errors.Join(mtuErr, limitErr, inField("pools", poolsErr), inField("watches", watchesErr), inField("dns", dnsErr))
+	err = errors.Join(mtuErr, limitErr, inField("pools", poolsErr), inField("watches", watchesErr), readDNS(f, n, c))
 	if err := errors.Join(err, readAdvanced(f, n, c)); err != nil {
 		return "", badInput(err)
 	}
@@ -231,15 +229,6 @@ type rulesData struct {
 	From, To string
 	Verdicts []admin.RuleVerdict
 	Mistake  string // why there are no verdicts
-	Line     int    // line of the error; 0: none
-	Around   []line
-}
-
-// line is a line of the rules that is shown near an error.
-type line struct {
-	Number int
-	Text   string
-	Wrong  bool
 }
 
 // networkRules is the page to write rules.
@@ -278,7 +267,7 @@ func showRules(q *request) (any, error) {
 		r.Text, r.IsDraft = draft, true
 	}
 	if q.PostForm.Has("rules") { // the submitted rules were refused
-		r.show(n, strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"))
+		r.Text, r.IsDraft = strings.ReplaceAll(q.PostForm.Get("rules"), "\r\n", "\n"), false
 		return d, nil
 	}
 	if r.From, r.To = q.FormValue("from"), q.FormValue("to"); r.From == "" || r.To == "" {
@@ -313,19 +302,4 @@ func showRules(q *request) (any, error) {
 	}
 	r.Verdicts, err = n.ExplainRules(pair[0], pair[1], nil)
 	return d, err
-}
-
-// show finds the error in a text, and the lines around it.
-func (r *rulesData) show(n *admin.Network, text string) {
-	r.Text = text
-	_, err := n.ParseRulesOrPolicy([]byte(text))
-	mistake, ok := errors.AsType[*rules.Error](err)
-	if !ok {
-		return
-	}
-	r.Line = mistake.Line
-	all := strings.Split(text, "\n")
-	for i := max(0, r.Line-3); i < min(len(all), r.Line+2); i++ {
-		r.Around = append(r.Around, line{i + 1, all[i], i+1 == r.Line})
-	}
 }

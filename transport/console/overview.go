@@ -57,7 +57,7 @@ func drain(on bool) func(*request) (string, error) {
 		member := q.PostForm.Get("member")
 		what, done := "end drain of member "+member, member+" takes devices again"
 		if on {
-			what, done = "drain of member "+member, member+" hands its devices to other members"
+			what, done = "drain of member "+member, member+" hands its devices to other servers"
 		}
 		_, err := q.SetDrain(q.recordedAs(what), member, on, admin.DrainOptions{})
 		return done, err
@@ -114,6 +114,17 @@ type banner struct {
 	Class  string // of its box
 	Do     string // an action of this page
 	Button string
+}
+
+// Brief is the problem in a few words. It names the devices or the server that the problem is about.
+func (b banner) Brief() string {
+	switch {
+	case b.Title == "", b.Is(problem.DeviceOffline):
+		return strings.TrimSuffix(admin.Sentence(b.Text), ".")
+	case b.Is(problem.MemberDown):
+		return b.Title + ": " + b.Subject
+	}
+	return b.Title
 }
 
 func showOverview(q *request) (any, error) {

@@ -30,7 +30,7 @@ type planetData struct {
 // planet is the page with the file that every device needs, and how many have it.
 func planet() *page {
 	return &page{
-		path: "/planet", template: "planet.html", title: "Planet", tab: clusterTab, every: 5 * time.Second,
+		path: "/planet", template: "planet.html", title: "Planet file", tab: clusterTab, every: 5 * time.Second,
 		manual: "planet.md",
 		show: func(q *request) (any, error) {
 			p, err := q.Planet(q.Context())

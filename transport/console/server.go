@@ -127,7 +127,7 @@ func pages() []*page {
 		deviceList("/{$}"), deviceList("/devices"), manual(),
 		overview(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
 		networkList(), networkDevices(), networkDevice(), networkRoutes(), networkSettings(), networkServices(), networkRules(),
-		deviceImport(), deviceExport(), networkInvitations(), networkWhy(),
+		deviceImport(), deviceExport(), networkInvitations(), networkWhy(), policyHistory(),
 		memberList(), backupList(), upgradeProgress(), worldMap(), planet(), planetFile(), tokenList(), tokenDetails(), webhookList(),
 	}
 }
@@ -189,7 +189,7 @@ type request struct {
 func optional[T any](q *request) (T, error) {
 	source, ok := q.Source.(T)
 	if !ok {
-		return source, &admin.Error{Status: http.StatusNotFound, Why: "this member does not have the feature that this page shows"}
+		return source, &admin.Error{Status: http.StatusNotFound, Why: "this server does not have the feature that this page shows"}
 	}
 	return source, nil
 }

@@ -2,13 +2,14 @@ package console
 
 import (
 	"errors"
+	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// networkServices is the page with the services of a network, and its additional DNS records.
+// networkServices is the page with the services of a network, and all its DNS settings.
 func networkServices() *page {
 	return &page{
 		path: "/networks/{id}/services", template: "services.html", tab: "/networks",
@@ -35,7 +36,7 @@ func addService(q *request, n *admin.Network) (string, error) {
 		return "", badInput(err)
 	}
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
-		why := errors.New("write where members reach the service, such as 10.0.0.5:443; only a service called dns needs no target")
+		why := errors.New("write where your servers reach the service, such as 10.0.0.5:443; only a service called dns needs no target")
 		return "", badInput(inField("to", why))
 	}
 	if _, ok := n.Service(s.Name); ok {
@@ -71,7 +72,22 @@ func saveNames(q *request) (string, error) {
 	if c.Resolvers, err = admin.ReadAll(admin.SplitWords(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
 		return "", badInput(err)
 	}
-	return q.saveChange(c, "Names of "+n.Name+" saved")
+	if err := readDNS(q.PostForm, n, c); err != nil {
+		return "", badInput(err)
+	}
+	return q.saveChange(c, "DNS settings of "+n.Name+" saved")
+}
+
+// readDNS adds the domain and its servers to a change, if the form has other ones than the network.
+func readDNS(f url.Values, n *admin.Network, c *admin.Change) (err error) {
+	if !f.Has("dns") {
+		return nil
+	}
+	c.DNS, err = admin.ParseDNS(strings.Fields(f.Get("dns")))
+	if c.DNS.Domain != n.DNS.Domain || !slices.Equal(c.DNS.Servers, n.DNS.Servers) {
+		c.Mark(&c.DNS)
+	}
+	return inField("dns", err)
 }
 
 func saveServiceTags(q *request) (string, error) {

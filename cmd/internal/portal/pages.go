@@ -23,6 +23,10 @@ func serveStyle(w http.ResponseWriter, r *http.Request) {
 	http.ServeFileFS(w, r, files, "pages/pages.css")
 }
 
+func serveScript(w http.ResponseWriter, r *http.Request) {
+	http.ServeFileFS(w, r, files, "pages/invitation.js")
+}
+
 func (p *Portal) show(w http.ResponseWriter, status int, name string, data any) {
 	var page bytes.Buffer
 	if err := templates.ExecuteTemplate(&page, name, data); err != nil {
@@ -55,14 +59,22 @@ type phoneSteps struct {
 	Networks   []namedNetwork
 	PlanetLink string // "": the app needs no planet
 	Planet     string // base64
-	AsksName   bool
-	Shell      string // the install commands for computers; "": none
-	PowerShell string
 	Person     string
 	Own        []ownDevice // of that person
 	Failure    string
 	Device     string // as typed
 	Name       string
+}
+
+// invitationSteps is the page of an invitation, with the steps for one system.
+type invitationSteps struct {
+	*phoneSteps
+	System            system
+	Systems           []system
+	AsksName          bool
+	Expires           string
+	Shell, PowerShell string // the install commands
+	Progress          string // the URL that follows the next use; "": that may be by another person
 }
 
 // ownDevice is a device that its owner can renew.
@@ -86,7 +98,7 @@ func (p *Portal) named(id vl2.NetworkID) namedNetwork {
 }
 
 func (p *Portal) phoneSteps(r *http.Request, networks ...vl2.NetworkID) *phoneSteps {
-	steps := &phoneSteps{Action: r.URL.Path, AsksName: true, Device: r.PostFormValue("device"), Name: r.PostFormValue("name")}
+	steps := &phoneSteps{Action: r.URL.Path, Device: r.PostFormValue("device"), Name: r.PostFormValue("name")}
 	if planet := p.state().Planet; planet != nil && len(p.o.ForeignRoots()) == 0 {
 		steps.PlanetLink, steps.Planet = install.PhoneLink(planet.Raw), base64.StdEncoding.EncodeToString(planet.Raw)
 	}
@@ -97,10 +109,15 @@ func (p *Portal) phoneSteps(r *http.Request, networks ...vl2.NetworkID) *phoneSt
 }
 
 func (p *Portal) showPhone(w http.ResponseWriter, steps *phoneSteps, failure error) {
+	p.show(w, p.noteFailure(steps, failure), "phone.html", steps)
+}
+
+// noteFailure adds the failure of a form to its page, and returns the status of that page. failure may be nil.
+func (p *Portal) noteFailure(steps *phoneSteps, failure error) int {
 	status := http.StatusOK
 	if failure != nil {
 		why := p.public(failure)
 		status, steps.Failure = why.Status, why.Text
 	}
-	p.show(w, status, "phone.html", steps)
+	return status
 }

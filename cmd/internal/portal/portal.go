@@ -66,6 +66,8 @@ type Portal struct {
 	checking sync.Mutex // held during a fetch, so that callers share it
 	reach    atomic.Pointer[reach]
 
+	follows atomic.Int32 // see [mostFollows]
+
 	// Guesses counts the requests with a wrong secret.
 	Guesses atomic.Uint64
 }

@@ -54,6 +54,8 @@ func subnetsOf(r *http.Request) (subnets []netip.Prefix) {
 	return subnets
 }
 
+const alsoInvited = "This device was in the network already. It now also has what this invitation gives."
+
 // redeem lets the device of a request in, and returns a sentence about it.
 func (p *Portal) redeem(r *http.Request, name string, patience time.Duration) (string, error) {
 	v, a, err := p.applicationOf(r)
@@ -67,7 +69,7 @@ func (p *Portal) redeem(r *http.Request, name string, patience time.Duration) (s
 	case err != nil:
 		return "", err
 	case !p.Admission.IsInOnlyBy(v, a):
-		return "This device was in the network already. It now also has what this invitation gives.", nil
+		return alsoInvited, nil
 	}
 	return p.welcome(r.Context(), v.Network, a), nil
 }
@@ -147,7 +149,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	return script, err
 }
 
-// showInvitation leads a phone through its steps.
+// showInvitation leads a person through the steps for their system.
 func (p *Portal) showInvitation(w http.ResponseWriter, r *http.Request) { p.showSteps(w, r, nil) }
 
 // showSteps shows the page of an invitation. failure is that of its form, or nil.
@@ -167,11 +169,15 @@ func (p *Portal) showSteps(w http.ResponseWriter, r *http.Request, failure error
 		p.showFailure(w, err)
 		return
 	}
-	steps := p.phoneSteps(r, v.Network)
-	steps.AsksName, links = v.Name == "", putFirst(links, r.Host)
+	steps := &invitationSteps{phoneSteps: p.phoneSteps(r, v.Network), System: systemOf(r), Systems: systems, AsksName: v.Name == ""}
+	steps.Expires, links = v.Expires.Format(admission.TimeFormat), putFirst(links, r.Host)
 	steps.Shell, _ = install.ShellLine(links)
 	steps.PowerShell, _ = install.PowerShellLine(links)
-	p.showPhone(w, steps, failure)
+	if isPersonal(v) {
+		steps.Progress = p.progressPath(r, v, 0)
+	}
+	w.Header().Set("Content-Security-Policy", contentPolicy+"; script-src 'self'; connect-src 'self'")
+	p.show(w, p.noteFailure(steps.phoneSteps, failure), "invitation.html", steps)
 }
 
 var errOnlyLinux = &admission.Rejection{Status: http.StatusConflict, Text: install.OnlyLinux}
@@ -188,6 +194,16 @@ func (p *Portal) redeemByForm(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		p.showSteps(w, r, err)
 	default:
-		p.showSuccess(w, text)
+		p.showRedeemed(w, r, text)
 	}
+}
+
+// showRedeemed follows the device of a form if the invitation has let it in. The holder of a link learns nothing more of other devices.
+func (p *Portal) showRedeemed(w http.ResponseWriter, r *http.Request, text string) {
+	v, a, err := p.applicationOf(r)
+	if err != nil || (v.Last != a && !p.Admission.IsInOnlyBy(v, a)) {
+		p.showSuccess(w, text)
+		return
+	}
+	p.showArrival(w, r, v, a)
 }

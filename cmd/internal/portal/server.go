@@ -79,6 +79,8 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages := http.NewServeMux()
 	pages.HandleFunc("GET /pages.css", serveStyle)
 	pages.HandleFunc("GET "+checkPath, p.serveCheck)
+	pages.HandleFunc("GET /i/page.js", serveScript)
+	pages.HandleFunc("GET /i/{code}/progress", p.showProgress)
 	pages.HandleFunc("GET /i/{code}", p.showInvitation)
 	pages.HandleFunc("POST /i/{code}", p.redeemByForm)
 	pages.HandleFunc("GET /i/{code}/{form}", p.sendScript)

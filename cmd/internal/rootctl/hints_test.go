@@ -12,7 +12,7 @@ func TestHintsForCommands(t *testing.T) {
 		"invite home --note x":          "did you mean rootctl network invite?",
 		"device authorize home 8a":      "did you mean rootctl network device authorize?",
 		"network authorize home 8a":     "did you mean rootctl network device authorize?",
-		"policy set home home.policy":   "did you mean rootctl network rules set?",
+		"policy set home home.policy":   "did you mean rootctl network policy set?",
 		"networks":                      "did you mean rootctl network?",
 		"network status":                "did you mean rootctl status?",
 		"finalize":                      "did you mean rootctl upgrade finalize?",

@@ -97,7 +97,7 @@ func importDevices(ctx context.Context, e *env, q admin.DeviceImport) error {
 }
 
 func (e *env) printImport(r *admin.ImportedDevices, mostListed int) error {
-	e.printWarnings(admin.Warnings(r.Effects))
+	e.printEffects(r.Effects)
 	return e.print(r, nil, func() {
 		listed := r.Devices[:min(len(r.Devices), mostListed)]
 		if len(listed) > 0 {

@@ -16,7 +16,7 @@ import (
 
 // changeOptions belong to a command that changes a network or its devices.
 type changeOptions struct {
-	dryRun, yes bool
+	dryRun, yes, showDevices bool
 
 	hint   string          // printed once, after the first warnings
 	warned map[string]bool // a preview and the answer to the change have the same warnings
@@ -30,6 +30,7 @@ func (e *env) changing(c *cobra.Command) *cobra.Command {
 	e.change = changeOptions{}
 	c.Flags().BoolVar(&e.change.dryRun, "dry-run", false, "show the result and its effects on devices; change nothing")
 	c.Flags().BoolVar(&e.change.yes, "yes", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&e.change.showDevices, "show-devices", false, "list the devices that gain or lose access")
 	return c
 }
 
@@ -48,7 +49,7 @@ func (e *env) asks() bool { return !e.change.yes && !e.change.dryRun && e.termin
 
 // confirmEffects prints the effects of a change. On a terminal it asks before a change that cuts devices off or cannot work.
 func (e *env) confirmEffects(effects []admin.Effect) error {
-	e.printWarnings(admin.Warnings(effects))
+	e.printEffects(effects)
 	if e.asks() && slices.ContainsFunc(effects, func(x admin.Effect) bool { return !x.Minor }) {
 		return e.confirm("Make this change?")
 	}
@@ -72,9 +73,10 @@ func (e *env) printWarnings(all []string) {
 }
 
 // review comes before a change. With --dry-run it prints the result with show, and returns [errDryRun]. A script gets its warnings from
-// the answer to the change, which saves a request.
+// the answer to the change, which saves a request. Only a preview has the words of a policy.
 func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.ChangePreview)) error {
-	if !e.change.dryRun && !e.asks() {
+	setsPolicy := p.Change != nil && p.Change.Policy != ""
+	if !e.change.dryRun && !e.asks() && !setsPolicy {
 		return nil
 	}
 	preview, err := e.rootd().PreviewChange(ctx, p)
@@ -84,7 +86,7 @@ func (e *env) review(ctx context.Context, p *admin.Proposal, show func(*admin.Ch
 	case err != nil:
 		return err
 	case !e.change.dryRun:
-		if p.Change != nil {
+		if p.Change != nil && e.asks() {
 			p.Change.Plan = preview.Plan
 		}
 		return e.confirmEffects(preview.Effects)
@@ -120,6 +122,9 @@ func (e *env) runNetworkCommand(
 			return nil, err
 		}
 	}
+	if r.Preview != nil {
+		e.printEffects(r.Preview.Effects)
+	}
 	e.printWarnings(warningsOf(r))
 	return r, nil
 }
@@ -133,9 +138,6 @@ func orUsageError(err error) error {
 }
 
 func warningsOf(r *admin.CommandResult) (all []string) {
-	if r.Preview != nil {
-		all = admin.Warnings(r.Preview.Effects)
-	}
 	if r.After != nil {
 		all = append(all, r.After.Warnings...)
 	}
@@ -150,7 +152,7 @@ func (e *env) endDryRun(preview *admin.ChangePreview, show func()) error {
 	if err := e.print(preview, nil, show); err != nil {
 		return err
 	}
-	e.printWarnings(admin.Warnings(preview.Effects))
+	e.printEffects(preview.Effects)
 	if e.output != "json" {
 		e.printf("Nothing was changed (--dry-run).\n")
 	}

@@ -28,7 +28,7 @@ func (e *env) showDifferences(w io.Writer, a *admin.AppliedNetwork) {
 	if kept := notInFileText(&a.NotInFile); kept != "" {
 		e.note("not in the file, and kept without --prune: %s", kept)
 	}
-	e.printWarnings(admin.Warnings(a.Effects))
+	e.printEffects(a.Effects)
 }
 
 // settingChange shows short values beside their key, and long ones as the lines that differ.

@@ -14,13 +14,13 @@ import (
 )
 
 func newNetworkRules(e *env) *cobra.Command {
-	c := group("rules", "Show, set and test who reaches whom: the policy or the flow rules of a network",
+	c := group("policy", "Show, set and test who reaches whom: the policy or the flow rules of a network",
 		"A network has a policy or rules. A policy is a text with one sentence in each line, and all else is dropped:\n\n"+
 			"  tag role is staff or guest\n  staff reaches printer on tcp/9100\n  everybody reaches dns\n"+
 			"  group=admins reach 192.168.7.0/24\n\n"+
 			"Rules are written in the language of ZeroTier's rules editor, or as JSON of the API of ZeroTier's controller.",
 		newRulesShow(e), newRulesSet(e), newRulesHistory(e), newRulesExplain(e))
-	c.Aliases = []string{"policy"}
+	c.Aliases = []string{"rules"}
 	return c
 }
 
@@ -29,8 +29,8 @@ func newRulesShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show NETWORK",
 		Short: "Print the policy or the rules of a network, as they were written",
-		Example: "  rootctl network rules show home > home.rules\n  rootctl network rules show home -o json\n" +
-			"  rootctl network rules show home --before 3f9a1c2e77b0",
+		Example: "  rootctl network policy show home > home.policy\n  rootctl network policy show home -o json\n" +
+			"  rootctl network policy show home --before 3f9a1c2e77b0",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, args []string) error {
 			if cmd.Flags().Changed("before") || cmd.Flags().Changed("after") {
@@ -46,7 +46,7 @@ func newRulesShow(e *env) *cobra.Command {
 			return e.printJSON(admin.RuleFile{Rules: n.Rules, Tags: n.Tags, Capabilities: n.Capabilities})
 		}),
 	}
-	c.Flags().StringVar(&beforeID, "before", "", "print the text from before the change with this `ID`; see rules history")
+	c.Flags().StringVar(&beforeID, "before", "", "print the text from before the change with this `ID`; see policy history")
 	c.Flags().StringVar(&afterID, "after", "", "print the text that the change with this `ID` has set")
 	c.MarkFlagsMutuallyExclusive("before", "after")
 	return c
@@ -61,8 +61,8 @@ func newRulesSet(e *env) *cobra.Command {
 			"Devices that are online use them within a second. For a policy, --dry-run shows who gains and who loses access. " +
 			"A text that only declares tags adds them to a network with rules, so that devices can have them before its first policy.\n\n" +
 			"If the file has an error, set shows its line and column, and changes nothing.",
-		Example: "  echo 'laptop reaches printer on tcp/9100' | rootctl network rules set home - --dry-run\n" +
-			"  rootctl network rules set home home.rules\n  rootctl network rules set home home.rules --check",
+		Example: "  echo 'laptop reaches printer on tcp/9100' | rootctl network policy set home - --dry-run\n" +
+			"  rootctl network policy set home home.policy\n  rootctl network policy set home home.policy --check",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return rulesSet(cmd.Context(), e, args[0], args[1], check)
@@ -112,7 +112,8 @@ func newRulesExplain(e *env) *cobra.Command {
 			"PROTOCOL is arp, ndp, icmp, tcp/PORT or udp/PORT; " +
 			"without one it shows common ones. A TCP frame is the one that opens a connection. " +
 			"With a policy, FROM or TO can also be the IP address of a machine behind a gateway, a range, or internet.",
-		Example:           "  rootctl network rules explain home laptop printer\n  rootctl network rules explain home laptop printer tcp/9100\n  rootctl network rules explain home laptop dns udp/53",
+		Example: "  rootctl network policy explain home laptop printer\n  rootctl network policy explain home laptop printer tcp/9100\n" +
+			"  rootctl network policy explain home laptop dns udp/53",
 		ValidArgsFunction: e.completeDevices(),
 		RunE:              func(cmd *cobra.Command, args []string) error { return rulesExplain(cmd.Context(), e, args) },
 	}

@@ -27,8 +27,8 @@ func newRulesHistory(e *env) *cobra.Command {
 		Short: "List the changes of the policy or the rules of a network, the latest first",
 		Long: "history lists the changes whose texts the audit log has. rootctl changes ID shows both texts of one. " +
 			"To undo a change, set the text from before it again.",
-		Example: "  rootctl network rules history home\n" +
-			"  rootctl network rules show home --before 3f9a1c2e77b0 | rootctl network rules set home -",
+		Example: "  rootctl network policy history home\n" +
+			"  rootctl network policy show home --before 3f9a1c2e77b0 | rootctl network policy set home -",
 		ValidArgsFunction: e.completeNetworks(),
 		RunE: e.inNetwork(func(cmd *cobra.Command, n *admin.Network, _ []string) error {
 			found, err := e.rootd().FindChanges(cmd.Context(), &admin.ChangeQuery{What: n.ID.String(), Limit: math.MaxInt32})
@@ -72,7 +72,7 @@ func (e *env) showEarlierRules(ctx context.Context, n *admin.Network, beforeID, 
 	if text == "" {
 		return &userError{
 			what: fmt.Sprintf("the record of change %s does not have that policy or those rules of network %s", r.ID, nameOf(n)),
-			hint: "rootctl network rules history " + n.ID.String() + " lists the changes that have them",
+			hint: "rootctl network policy history " + n.ID.String() + " lists the changes that have them",
 		}
 	}
 	return e.print(map[string]string{"text": text}, nil, func() { e.printf("%s\n", strings.TrimRight(text, "\n")) })

@@ -14,9 +14,10 @@ func newNetworkWhy(e *env) *cobra.Command {
 		Short: "Find out why a device cannot reach another one, a service or an IP address",
 		Long: "why checks the settings, asks both devices, and sends test packets through them. It ends at the first cause, and shows " +
 			"what to do. If all is well, it shows whether the devices are relayed.\n\n" +
-			"PROTOCOL is tcp/PORT, udp/PORT or icmp, which is the default. The exit code is 0 only if all is well.",
+			"PROTOCOL is tcp/PORT, udp/PORT, icmp (the default), or the name of a port as in a policy, such as ssh. " +
+			"The exit code is 0 only if all is well.",
 		Example: "  rootctl network why home laptop printer\n  rootctl network why home laptop printer tcp/9100\n" +
-			"  rootctl network why home laptop 192.168.7.20 tcp/443",
+			"  rootctl network why home laptop 192.168.7.20 https",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := &admin.NetworkLookup{Network: args[0], With: admin.WithDiagnosis, Device: args[1], To: args[2]}

@@ -1,8 +1,8 @@
 package reach
 
 import (
+	"cmp"
 	"iter"
-	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -33,6 +33,7 @@ type Change struct {
 	Text    string
 	Device  vl1.Address // the first of them; 0: they are machines behind a gateway
 	Devices int
+	Reach   *admin.ReachChange // nil: neither version has a policy
 }
 
 // Comparison is the result of [Compare].
@@ -58,14 +59,19 @@ func Compare(before, after Version, devices iter.Seq2[*network.Device, Proxy]) C
 	if c.versions[0].policy == nil || c.versions[1].policy == nil {
 		c.all = policy.PortSetOf(c.all.List()...) // other protocols are not tried with rules
 	}
+	c.ownApart = c.mayCompareOwnApart(devices)
 	gateways := c.addDevices(devices)
 	c.addServices()
 	c.addHosts(gateways)
 	gains, losses := c.groups()
-	return Comparison{
-		c.describe(gains, "can now reach", math.MaxInt), c.describe(losses, "can no longer reach", namedPerChange), c.complete,
-	}
+	return Comparison{c.describe(gains, gain), c.describe(losses, loss), c.complete}
 }
+
+// The indexes of what is known about a gain and about a loss.
+const (
+	gain = iota
+	loss
+)
 
 // judged is a version with what decides in it.
 type judged struct {
@@ -110,13 +116,20 @@ type kind struct {
 	number    int
 	class     int
 	sides     [2]side // before and after
-	members   []Proxy // of devices, as they were
+	members   []member
 	service   string
 	count     int
 	first     vl1.Address   // 0: it is not a device
 	hosts     *netipx.IPSet // nil: it is a device or a service
 	through   string        // the gateway of the hosts; "": any
 	neverAsks bool
+	own       *ownDevices // nil unless the comparison treats those apart
+}
+
+// member is a device as it was. It may stand for others.
+type member struct {
+	Proxy
+	now *policy.Device
 }
 
 func (k *kind) changes() bool {
@@ -134,6 +147,8 @@ type comparison struct {
 	frames   int // judged by rules so far
 	entries  int // of policies, looked at so far
 	complete bool
+	ownApart bool        // see compare_own.go
+	wording  *vocabulary // nil until a change is described
 }
 
 func classOf(sides *[2]side) string {
@@ -185,16 +200,22 @@ func (c *comparison) addDevices(devices iter.Seq2[*network.Device, Proxy]) (gate
 		}
 		c.devices += 1 + proxy.Others
 		key := [4]string{sides[0].class, sides[1].class, sides[0].owner(), sides[1].owner()}
+		if c.ownApart {
+			key[2], key[3] = "", ""
+		}
 		k := kinds[key]
 		if k == nil {
 			k = &kind{first: is.Address, sides: sides}
 			if !c.add(k) {
 				continue
 			}
-			kinds[key] = k
+			kinds[key], k.own = k, c.ownDevicesOf(k)
 		}
 		k.count += 1 + proxy.Others
-		k.members = append(k.members, Proxy{was, proxy.Others, proxy.All})
+		k.members = append(k.members, member{Proxy{was, proxy.Others, proxy.All}, subjects[1]})
+		if owner := cmp.Or(sides[1].owner(), sides[0].owner()); k.own != nil && owner != "" {
+			k.own.owners[owner] += 1 + proxy.Others
+		}
 	}
 	return gateways
 }
@@ -268,8 +289,11 @@ type pairKey struct {
 	sameOwner [2]bool
 }
 
-// outcome is what follows the names in the sentence about a gain and about a loss; nil: there is none.
-type outcome [2]*string
+// outcome is how the ports change on which one kind reaches another.
+type outcome struct {
+	had, has policy.PortSet
+	texts    [2]*string // what follows the names in the sentence about a gain and about a loss; nil: there is none
+}
 
 // groups returns the senders of each kind, apart by what they gain or lose of it.
 func (c *comparison) groups() (gains, losses []*group) {
@@ -292,7 +316,8 @@ func (c *comparison) groups() (gains, losses []*group) {
 				c.complete = false
 				return all[0], all[1]
 			}
-			for i, ports := range c.outcome(from, to) {
+			texts, keepsOwn := c.withoutOwn(from, to, c.outcome(from, to))
+			for i, ports := range texts {
 				if ports == nil {
 					continue
 				}
@@ -300,27 +325,29 @@ func (c *comparison) groups() (gains, losses []*group) {
 					byPorts[i][*ports] = &group{targets: []*kind{to}, ports: *ports}
 					all[i] = append(all[i], byPorts[i][*ports])
 				}
-				byPorts[i][*ports].senders = append(byPorts[i][*ports].senders, from)
+				g := byPorts[i][*ports]
+				g.senders = append(g.senders, from)
+				if i == loss && keepsOwn {
+					g.ports = *ports + apartFromOwn
+				}
 			}
 		}
 	}
-	return all[0], all[1]
+	return append(all[gain], c.ownGroups(gain)...), append(all[loss], c.ownGroups(loss)...)
 }
-
-var unchanged = new(outcome)
 
 func (c *comparison) outcome(from, to *kind) *outcome {
 	key := pairKey{from: from.class, to: to.class}
 	for i := range key.sameOwner {
-		key.sameOwner[i] = from.sides[i].owner() != "" && from.sides[i].owner() == to.sides[i].owner()
+		key.sameOwner[i] = !c.ownApart && from.sides[i].owner() != "" && from.sides[i].owner() == to.sides[i].owner()
 	}
 	if known := c.known[key]; known != nil {
 		return known
 	}
 	had, has := c.reached(0, from, to), c.reached(1, from, to)
-	result := unchanged
+	result := &outcome{had: had, has: has}
 	if !had.Contains(has) || !has.Contains(had) {
-		result = &outcome{c.gainText(had, has), c.lossText(had, has)}
+		result.texts = [2]*string{c.gainText(had, has), c.lossText(had, has)}
 	}
 	const mostRemembered = 100_000
 	if len(c.known) < mostRemembered {
@@ -335,6 +362,9 @@ func (c *comparison) reached(version int, from, to *kind) (ports policy.PortSet)
 	switch {
 	case sender.party != nil && receiver.party != nil:
 		c.entries += len(v.policy.Entries)
+		if c.ownApart {
+			return grantedToOthers(v.policy, sender.party, receiver.party).Intersect(c.all)
+		}
 		return v.policy.Granted(sender.party, receiver.party).Intersect(c.all)
 	case sender.sample == nil || receiver.sample == nil:
 		return ports

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -58,8 +59,13 @@ func merge(groups []*group) (merged []*group) {
 	return merged
 }
 
-func (c *comparison) describe(groups []*group, verb string, most int) (all []Change) {
-	for _, g := range merge(groups) {
+var verbs = [...]string{gain: "can now reach", loss: "can no longer reach"}
+
+// describe returns the sentences about gains, or those about losses.
+func (c *comparison) describe(groups []*group, direction int) (all []Change) {
+	verb, most := verbs[direction], [...]int{gain: math.MaxInt, loss: namedPerChange}[direction]
+	groups = merge(groups)
+	for _, g := range groups {
 		change := Change{Device: g.senders[0].first}
 		for _, k := range g.senders {
 			change.Devices += k.count
@@ -71,16 +77,46 @@ func (c *comparison) describe(groups []*group, verb string, most int) (all []Cha
 		}
 		who := c.names(g.senders, most)
 		change.Text = fmt.Sprintf("%s %s %s%s", enumerate(who, len(who)), verb, enumerate(whom, len(whom)), g.ports)
+		if c.versions[0].policy != nil || c.versions[1].policy != nil {
+			change.Reach = c.summarize(g, direction)
+		}
 		all = append(all, change)
 	}
+	c.addWarnings(groups, all, direction)
 	return all
 }
 
 // names returns up to most devices of some kinds, and then all services and ranges.
 func (c *comparison) names(kinds []*kind, most int) []string {
-	var machines []string
-	var ofDevices []*kind
-	count, hosts := 0, map[string]*netipx.IPSetBuilder{}
+	machines, ofDevices := c.machines(kinds), devicesAmong(kinds)
+	count := deviceCount(ofDevices)
+	if count == c.devices && count > namedPerChange {
+		return append([]string{fmt.Sprintf("all %d devices", count)}, machines...)
+	}
+	var devices []string
+	for _, k := range ofDevices {
+		devices = append(devices, namesOf(k.members, most)...)
+	}
+	if count > most {
+		devices = append(devices[:most-1], fmt.Sprintf("%d more devices", count-most+1))
+	}
+	return append(devices, machines...)
+}
+
+func devicesAmong(kinds []*kind) []*kind {
+	return slices.DeleteFunc(slices.Clone(kinds), func(k *kind) bool { return k.first == 0 })
+}
+
+func deviceCount(kinds []*kind) (count int) {
+	for _, k := range kinds {
+		count += k.count
+	}
+	return count
+}
+
+// machines returns the services and the ranges among some kinds.
+func (c *comparison) machines(kinds []*kind) (machines []string) {
+	hosts := map[string]*netipx.IPSetBuilder{}
 	for _, k := range kinds {
 		switch {
 		case k.hosts != nil:
@@ -90,8 +126,6 @@ func (c *comparison) names(kinds []*kind, most int) []string {
 			hosts[k.through].AddSet(k.hosts)
 		case k.first == 0:
 			machines = append(machines, k.service)
-		default:
-			ofDevices, count = append(ofDevices, k), count+k.count
 		}
 	}
 	for _, gateway := range slices.Sorted(maps.Keys(hosts)) {
@@ -102,23 +136,13 @@ func (c *comparison) names(kinds []*kind, most int) []string {
 		}
 		machines = append(machines, text)
 	}
-	if count == c.devices && count > namedPerChange {
-		return append([]string{fmt.Sprintf("all %d devices", count)}, machines...)
-	}
-	var devices []string
-	for _, k := range ofDevices {
-		devices = append(devices, k.names(most)...)
-	}
-	if count > most {
-		devices = append(devices[:most-1], fmt.Sprintf("%d more devices", count-most+1))
-	}
-	return append(devices, machines...)
+	return machines
 }
 
-// names returns up to most devices of a kind. Only here are the devices read that a proxy stands for.
-func (k *kind) names(most int) (names []string) {
+// namesOf returns the names of up to most devices. Only here are the devices read that a proxy stands for.
+func namesOf(members []member, most int) (names []string) {
 	var found []*network.Device
-	for _, m := range k.members[:min(len(k.members), most)] {
+	for _, m := range members[:min(len(members), most)] {
 		if m.Others == 0 {
 			found = append(found, m.Device)
 			continue
@@ -138,13 +162,15 @@ func (k *kind) names(most int) (names []string) {
 	return names
 }
 
+const onAllPorts = " on all ports"
+
 // gainText returns what follows the name of a target that is gained, or nil.
 func (c *comparison) gainText(had, has policy.PortSet) *string {
 	switch gained := has.Minus(had); {
 	case gained.Empty():
 		return nil
 	case has.Contains(c.all):
-		return new(" on all ports")
+		return new(onAllPorts)
 	default:
 		return new(" on " + enumerate(gained.Texts(), 0))
 	}

@@ -24,6 +24,7 @@ import (
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 // Numbers of IP protocols.
@@ -57,6 +58,31 @@ func ParseTraffic(text string) (Traffic, error) {
 		return Traffic{}, fmt.Errorf("%q is not a protocol: write icmp, tcp/PORT or udp/PORT, with a port from 1 to 65535", text)
 	}
 	return Traffic{protocol, uint16(port)}, nil
+}
+
+// ParseNamedTraffic is [ParseTraffic], and also takes a name that a policy has for a port. Of several ports, it takes the first.
+func ParseNamedTraffic(text string, acl *policy.ACL) (Traffic, error) {
+	traffic, err := ParseTraffic(text)
+	if err == nil {
+		return traffic, nil
+	}
+	name := policy.Fold(text)
+	if strings.ContainsAny(name, " ,/:;#") || name == policy.TCP || name == policy.UDP {
+		return Traffic{}, err
+	}
+	tests, errs := acl.Tests([]string{"everybody reaches everybody on " + name})
+	if errs[0] != nil || tests.Entries[0].Ports.Empty() {
+		return Traffic{}, fmt.Errorf("%w, or the name of a port, such as ssh", err)
+	}
+	ports := tests.Entries[0].Ports.List()
+	switch first := ports[0]; {
+	case name == "dns": // resolvers use UDP first
+		return Traffic{UDP, first.First}, nil
+	case first.Protocol == policy.ICMP:
+		return Traffic{Protocol: ICMP}, nil
+	default:
+		return ParseTraffic(fmt.Sprint(first.Protocol, "/", max(first.First, 1)))
+	}
 }
 
 func (t Traffic) String() string {

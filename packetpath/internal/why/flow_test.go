@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/vl2/policy"
 )
 
 func TestParseTraffic(t *testing.T) {
@@ -19,6 +20,25 @@ func TestParseTraffic(t *testing.T) {
 		if (err == nil) != (want != "") || err == nil && got.String() != want {
 			t.Errorf("%q: %v, %v", text, got, err)
 		}
+	}
+}
+
+func TestNamesOfPorts(t *testing.T) {
+	acl, err := policy.Load("ports print is tcp/631, tcp/9100\nports voice is udp/5060", policy.Level, new(policy.Network))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for text, want := range map[string]string{
+		"SSH": "tcp/22", "dns": "udp/53", "rdp": "tcp/3389", "print": "tcp/631", "voice": "udp/5060", "udp/7": "udp/7",
+		"tcp": "", "ssh, http": "", "shh": "", "arp": "", "ssh;x": "", "ssh#": "", "tcp/0": "",
+	} {
+		got, err := ParseNamedTraffic(text, acl)
+		if (err == nil) != (want != "") || (err == nil && got.String() != want) {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+	if got, err := ParseNamedTraffic("https", policy.DenyAll(new(policy.Network))); err != nil || got.Port != 443 {
+		t.Errorf("without a policy: %v, %v", got, err)
 	}
 }
 

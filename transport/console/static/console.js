@@ -124,15 +124,37 @@ if (field && field.type !== 'hidden' && field.type !== 'checkbox') {
   field.setAttribute('aria-invalid', 'true');
   field.setAttribute('aria-describedby', error.id);
   field.closest('details')?.setAttribute('open', '');
-  if (!live?.contains(field) && !field.closest('.row') && !field.dataset.line) field.after(error);
+  if (!live?.contains(field) && !field.closest('.row') && !field.closest('.editor')) field.after(error);
   field.focus();
 }
 
-// Put the cursor on the line with the error.
-const text = document.querySelector('textarea[data-line]');
-if (text && text.dataset.line > 0) {
-  const before = text.value.split('\n').slice(0, text.dataset.line - 1).join('\n');
-  const from = before.length + (before ? 1 : 0), to = text.value.indexOf('\n', from);
-  text.focus();
-  text.setSelectionRange(from, to < 0 ? text.value.length : to);
+// The editor is a transparent text field above a copy of its lines. The copy has the numbers and the mark, and sets the height.
+const editor = document.querySelector('.editor textarea');
+if (editor) {
+  const lines = editor.previousElementSibling, wrong = lines.querySelector('.wrong');
+  const copyLines = () => {
+    editor.value.split('\n').forEach((text, i) => {
+      const line = lines.children[i] ?? lines.appendChild(document.createElement('div'));
+      if (line.textContent === text) return;
+      line.textContent = text;
+      line.className = '';
+    });
+    for (let extra = lines.children.length - editor.value.split('\n').length; extra > 0; extra--) lines.lastChild.remove();
+    editor.scrollTop = 0;
+  };
+  editor.addEventListener('input', copyLines);
+  addEventListener('pageshow', copyLines); // the browser may have restored an edited text
+  if (wrong) {
+    const range = new Range(), mark = wrong.querySelector('mark');
+    range.setStart(lines, 0);
+    range.setEndBefore(mark);
+    const from = range.toString().length + [...lines.children].indexOf(wrong);
+    editor.focus({preventScroll: true});
+    editor.setSelectionRange(from, from + mark.textContent.length);
+    wrong.scrollIntoView({block: 'center'});
+  }
+  if (error?.dataset.field === 'rules' || wrong) {
+    editor.parentNode.after(error);
+    error.classList.add('pinned');
+  }
 }

@@ -113,7 +113,7 @@ func TestDevicesInBrowser(t *testing.T) {
 	b.inspect("devices")
 	b.job("refuse a device", func() {
 		b.click(`.problem button[value^="refuse"]`)
-		b.shows(stranger.id.Address.String() + " refused")
+		b.shows(stranger.id.Address.String() + " blocked")
 	})
 	b.click("a.help")
 	b.shows("Find devices")

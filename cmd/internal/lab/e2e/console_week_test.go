@@ -303,7 +303,7 @@ func TestWeekInBrowser(t *testing.T) {
 	b.job("see that backups are good", func() {
 		b.click(`header a[href="/servers"]`)
 		b.click(`nav a[href="/backups"]`)
-		b.shows("Restorable up to ", "from s3://backups/alice, also if all members are lost")
+		b.shows("Restorable up to ", "from s3://backups/alice, also if all servers are lost")
 	})
 
 	bearer := s.bearer("ci", "--role", "networks")
@@ -338,7 +338,7 @@ func TestWeekInBrowser(t *testing.T) {
 		if plan, err := s.Admin(0).BeginUpgrade(deadline(t), q); err != nil || !plan.Begun {
 			t.Fatalf("restart: %+v, %v", plan, err)
 		}
-		b.shows("The restart by ann is under way", "their turn: 1 of 2", "on trial")
+		b.shows("The restart by ann is under way", "have begun: 1 of 2", "on trial")
 	})
 	b.inspect("restart")
 }

@@ -58,12 +58,16 @@ func TestInvitations(t *testing.T) {
 	v.gets(http.StatusConflict, "is not asking for network", "POST "+at, deviceForm(elsewhere))
 	v.gets(http.StatusForbidden, "", "POST "+at, deviceForm(laptop), "Sec-Fetch-Site", "cross-site")
 
+	steps := v.gets(http.StatusOK, "Run as administrator", "GET "+at, "", "User-Agent", "Mozilla/5.0 (Windows NT 10.0)")
+	progress := "GET " + regexp.MustCompile(`/i/\w+/progress\?of=[\w-]+`).FindString(steps)
+	v.gets(http.StatusAccepted, "No device has used", progress, "")
 	for range 2 { // the second time, it is in already
 		v.gets(http.StatusOK, "as laptop.home.zt, 10.", "POST "+at+"/redeem", deviceForm(laptop, "host", "laptop.example.net"))
 	}
 	if code, _ := laptop.join(t, s.home); code != 0 {
 		t.Errorf("the invited device gets %v", code)
 	}
+	v.gets(http.StatusOK, "Your device is authorized", progress, "")
 	s.says("invitation "+once.ID, "changes")
 	// The width of the column depends on whether the brief invitation has expired yet.
 	if list := s.ctl("network", "invitation", "list", "home"); !regexp.MustCompile(once.ID + ` +used +1 of 1`).MatchString(list) {
@@ -75,7 +79,9 @@ func TestInvitations(t *testing.T) {
 	spent := at
 	many, at := s.invite("--uses", "9")
 	v.gets(http.StatusOK, s.home.String(), "GET "+"/i/"+strings.ToUpper(path.Base(at))+".", "")
-	v.gets(http.StatusOK, "You are in", "POST "+at, form("device", " "+strings.ToUpper(phone.id.Address.String()), "name", "<b>\x1b[2J"))
+	// This device confirms no configuration, so the page must not end yet.
+	v.gets(http.StatusOK, "Almost there", "POST "+at, form("device", " "+strings.ToUpper(phone.id.Address.String()), "name", "<b>\x1b[2J"))
+	v.gets(http.StatusGone, "too old", "GET "+at+"/progress?of=x", "")
 	s.says("<b>[2J", "network", "device", "list", "home")
 	s.ctl("network", "invitation", "revoke", "home", many.ID)
 	v.gets(http.StatusGone, "revoked", "POST "+at+"/redeem", deviceForm(late))

@@ -86,7 +86,7 @@ var scenarios = map[string]scenario{
 					rootctl network device name office 77aa00bb11 printer; rootctl network device name office 77aa00bb12 vault`,
 			},
 			{at: "echo 'tag role", before: "rootctl network delete office --yes; rootctl network create office"}, // it has no policy yet
-			{at: "sudo rootctl network rules history", keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
+			{at: "sudo rootctl network policy history", keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
 		}},
 		{"docs/services.md", []step{
 			{at: "sudo rootctl network service add home dns", before: "rootctl network delete home --yes; rootctl network create home"},

@@ -1,0 +1,65 @@
+package rootctl
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/rootd/rootd/transport/admin"
+)
+
+// printEffects prints who gains and who loses access, and then the warnings. The answer to the change does not repeat them.
+func (e *env) printEffects(effects []admin.Effect) {
+	if e.change.warned == nil {
+		e.change.warned = map[string]bool{}
+	}
+	const mostLosses = 12
+	var warnings []string
+	losses, canUnfold := 0, false
+	for _, x := range effects {
+		if e.change.warned[x.Text] {
+			continue
+		}
+		if warning := x.Warning(); warning != "" {
+			warnings = append(warnings, warning)
+		}
+		if x.Reach == nil {
+			continue
+		}
+		e.change.warned[x.Text] = true
+		if !x.Reach.Gain {
+			losses++
+		}
+		if x.Reach.Gain || losses <= mostLosses || e.change.showDevices {
+			e.printReach(x.Reach)
+			canUnfold = canUnfold || x.Reach.From.Devices+x.Reach.To.Devices > 0
+		}
+	}
+	switch {
+	case e.change.showDevices: // nothing was left out
+	case losses > mostLosses:
+		e.note("and %s; --show-devices lists them", plural(losses-mostLosses, "more loss", "more losses"))
+	case canUnfold && e.change.dryRun:
+		e.note("--show-devices lists the devices")
+	}
+	e.printWarnings(warnings)
+}
+
+func (e *env) printReach(r *admin.ReachChange) {
+	label := "loss"
+	if r.Gain {
+		label = "gain"
+	}
+	e.note("%s: %s", label, r.Summary)
+	if !e.change.showDevices {
+		return
+	}
+	for i, side := range []admin.ReachSide{r.From, r.To} {
+		names := strings.Join(side.Names, ", ")
+		if more := side.Devices - len(side.Names); more > 0 {
+			names += fmt.Sprintf(" and %s more", count(more))
+		}
+		if names != "" {
+			e.note("  %s %s", [...]string{"from:", "to:  "}[i], names)
+		}
+	}
+}
