@@ -157,7 +157,8 @@ func claims(t *testing.T, r *admin.ReachChange, from, to firmDevice, port string
 	if parts == nil {
 		t.Fatalf("the model cannot read %q", r.Summary)
 	}
-	isTarget := inList(parts[2], r.To.Names, to, from) || (parts[2] == "each other" && inList(parts[1], r.From.Names, to, to))
+	isOtherSender := strings.HasPrefix(parts[2], "each other") && inList(parts[1], r.From.Names, to, to)
+	isTarget := isOtherSender || inList(parts[2], r.To.Names, to, from)
 	return isTarget && inList(parts[1], r.From.Names, from, from) && strings.Contains(parts[3], port), parts[4] != ""
 }
 

@@ -26,6 +26,7 @@ type ReachChange struct {
 	From    ReachSide `json:"from,omitzero"`
 	To      ReachSide `json:"to,omitzero"`
 	Warning string    `json:"warning,omitempty"` // why the author of the change may not expect it
+	First   bool      `json:"first,omitempty"`   // a loss by a first policy, which ends all access that no sentence allows
 }
 
 // ReachSide is the devices at one end of a [ReachChange]. It is empty if the summary names them all.

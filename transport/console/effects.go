@@ -40,7 +40,7 @@ func summarize(effects []admin.Effect) *effectSummary {
 		case e.Reach == nil: // it has only a text
 		case e.Reach.Gain:
 			s.Gains = append(s.Gains, e.Reach)
-		case len(s.Losses) < mostLosses:
+		case len(s.Losses) < mostLosses && !e.Reach.First: // the sentences of a first policy say better what is left
 			s.Losses = append(s.Losses, e.Reach)
 		default:
 			s.MoreLosses = append(s.MoreLosses, e.Reach)

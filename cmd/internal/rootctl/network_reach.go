@@ -2,6 +2,7 @@ package rootctl
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/transport/admin"
@@ -12,7 +13,10 @@ func (e *env) printEffects(effects []admin.Effect) {
 	if e.change.warned == nil {
 		e.change.warned = map[string]bool{}
 	}
-	const mostLosses = 12
+	mostLosses := 12
+	if slices.ContainsFunc(effects, func(x admin.Effect) bool { return x.Reach != nil && x.Reach.First }) {
+		mostLosses = 0 // the sentences say better what is left
+	}
 	var warnings []string
 	losses, canUnfold := 0, false
 	for _, x := range effects {
@@ -36,6 +40,8 @@ func (e *env) printEffects(effects []admin.Effect) {
 	}
 	switch {
 	case e.change.showDevices: // nothing was left out
+	case losses > 0 && mostLosses == 0:
+		e.note("loss: devices can no longer reach what no sentence allows; --show-devices has the details")
 	case losses > mostLosses:
 		e.note("and %s; --show-devices lists them", plural(losses-mostLosses, "more loss", "more losses"))
 	case canUnfold && e.change.dryRun:

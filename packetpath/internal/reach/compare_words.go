@@ -272,12 +272,12 @@ func (v *vocabulary) supersets(isWanted map[*kind]bool, count int) []*term {
 
 // summarize returns a group in the words of the policy.
 func (c *comparison) summarize(g *group, direction int) *admin.ReachChange {
-	r := &admin.ReachChange{Gain: direction == gain}
+	r := &admin.ReachChange{Gain: direction == gain, First: direction == loss && c.versions[0].policy == nil}
 	var who, whom []string
 	who, r.From = c.summarizeSide(g.senders, g.targets)
 	whom, r.To = c.summarizeSide(g.targets, g.senders)
-	if slices.Equal(g.senders, g.targets) {
-		whom, r.To = []string{"each other"}, admin.ReachSide{}
+	if slices.Equal(g.senders, devicesAmong(g.targets)) {
+		whom, r.To = append([]string{"each other"}, c.machines(g.targets)...), admin.ReachSide{}
 	}
 	r.Summary = fmt.Sprintf("%s %s %s%s", enumerate(who, 0), verbs[direction], enumerate(whom, 0), g.ports)
 	return r
