@@ -33,12 +33,6 @@ var functions = template.FuncMap{
 	"role":         admin.RoleName,
 	"segment":      url.PathEscape,
 	"cluster":      clusterMenu,
-	"clusterPart":  clusterPart,
-	"summarize":    summarize,
-	"editorLines":  editorLines,
-	"changedLines": changedLines,
-	"isText":       func(f admin.FieldChange) bool { return strings.Contains(f.Before+f.After, "\n") },
-	"unnamed":      func(s admin.ReachSide) int { return s.Devices - len(s.Names) },
 	"clones":       admin.CloneText,
 	"cloneHint":    func() string { return admin.CloneHint },
 	"words":        func(list any) string { return strings.ReplaceAll(join(list), "\n", " ") },
@@ -60,6 +54,13 @@ var functions = template.FuncMap{
 		}
 		return m
 	},
+	"clusterPart":  clusterPart,
+	"summarize":    summarize,
+	"editorLines":  editorLines,
+	"changedLines": changedLines,
+	"isText":       func(f admin.FieldChange) bool { return strings.Contains(f.Before+f.After, "\n") },
+	"unnamed":      func(s admin.ReachSide) int { return s.Devices - len(s.Names) },
+	"subject":      func(s string) string { return strings.Replace(s, "member", "server", 1) }, // of a webhook
 }
 
 // join formats a slice with one element per line.
