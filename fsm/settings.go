@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/internal/human"
 )
 
 // Settings are the cluster's settings: they are in the log, so all members agree. They are immutable. [SettingKeys] has the key, the
@@ -48,6 +49,8 @@ type SettingKey struct {
 	Help    string
 	// assign parses a value into its field and returns its canonical text. An empty value is the default.
 	assign func(s *Settings, value string) (string, error)
+
+	isDuration bool
 }
 
 // ErrSetting is wrapped by refusals of a [Set].
@@ -68,14 +71,14 @@ func SettingKeys() []SettingKey {
 		number(1, "feature_level", "features that the cluster uses; rootctl upgrade finalize raises it (1 to 65535, never lowered)",
 			func(s *Settings) *int { return &s.FeatureLevel }, 1, 1, 65_535),
 		duration(1, "feature_raise_after",
-			"raise the feature level automatically once all members support a higher one for this long (0s to 2160h; 0s: never)",
+			"raise the feature level automatically once all members support a higher one for this long (0s to 90d; 0s: never)",
 			func(s *Settings) *time.Duration { return &s.FeatureRaiseAfter }, 0, 0, 90*day),
 		number(3, "guest_relay_rate",
 			"KiB per second relayed to a device that has no network of this cluster and no access rule (0 to 1048576; 0: as for others)",
 			func(s *Settings) *int { return &s.GuestRelayRate }, 0, 0, 1<<20),
-		duration(1, "keep_alive", "shortest time between two log entries that only confirm a device (10m to 72h)",
+		duration(1, "keep_alive", "shortest time between two log entries that only confirm a device (10m to 3d)",
 			func(s *Settings) *time.Duration { return &s.KeepAlive }, 6*time.Hour, 10*time.Minute, 3*day),
-		duration(RecordsLevel, "keep_changes", "time for which rootctl changes lists a change; the last 1,000 always stay (24h to 87600h)",
+		duration(RecordsLevel, "keep_changes", "time for which rootctl audit-log lists a change; the last 1,000 always stay (1d to 3650d)",
 			func(s *Settings) *time.Duration { return &s.KeepChanges }, 400*day, day, 3650*day),
 		number(1, "max_peers",
 			"devices that the cluster remembers; its own always get a place "+
@@ -90,7 +93,7 @@ func SettingKeys() []SettingKey {
 			func(s *Settings) *time.Duration { return &s.MemberLostAfter }, 3*time.Second, 0, time.Minute),
 		duration(1, "member_suspect_after", "silence after which a member is suspect (2s to 10m)",
 			func(s *Settings) *time.Duration { return &s.MemberSuspectAfter }, 10*time.Second, 2*time.Second, 10*time.Minute),
-		duration(1, "peer_expiry", "time after which a silent device is forgotten (1h to 87600h)",
+		duration(1, "peer_expiry", "time after which a silent device is forgotten (1h to 3650d)",
 			func(s *Settings) *time.Duration { return &s.PeerExpiry }, 30*day, time.Hour, 3650*day),
 		onOff(1, "planet_auto", "publish a new planet when the members' endpoints change, if the leader has the signing key (on, off)",
 			func(s *Settings) *bool { return &s.PlanetAuto }),
@@ -120,7 +123,7 @@ func SettingKeys() []SettingKey {
 			func(s *Settings) *int { return &s.Steering.MovesPerSecond }, 200, 1, 100_000),
 		onOff(1, "steering_probes", "let all members that might be better measure a device before it moves: on, off",
 			func(s *Settings) *bool { return &s.Steering.Probes }),
-		duration(1, "steering_rtt_age", "time for which a measured round trip counts (1h to 720h)",
+		duration(1, "steering_rtt_age", "time for which a measured round trip counts (1h to 30d)",
 			func(s *Settings) *time.Duration { return &s.Steering.RTTAge }, 7*day, time.Hour, 30*day),
 		text(1, "steering_shadow", `other rules to compare with, such as "margin=20ms dwell=5m"; empty: none`, assignShadow),
 		number(1, "voters", "members that vote; the others are standbys (1 to 9)", func(s *Settings) *int { return &s.Voters }, 5, 1, 9),
@@ -207,7 +210,7 @@ func text(level uint16, key, help string, assign func(s *Settings, value string)
 }
 
 func duration(level uint16, key, help string, at func(*Settings) *time.Duration, def, least, most time.Duration) SettingKey {
-	return text(level, key, help, func(s *Settings, value string) (string, error) {
+	k := text(level, key, help, func(s *Settings, value string) (string, error) {
 		v, err := time.ParseDuration(cmp.Or(value, def.String()))
 		switch {
 		case err != nil:
@@ -218,6 +221,8 @@ func duration(level uint16, key, help string, at func(*Settings) *time.Duration,
 		*at(s) = v
 		return v.String(), nil
 	})
+	k.isDuration = true
+	return k
 }
 
 func number(level uint16, key, help string, at func(*Settings) *int, def, least, most int) SettingKey {
@@ -379,15 +384,46 @@ func (s *Settings) GeoOverrides() []geo.Override {
 // ReadSetting converts an operator's input to the strict form that the log and [Settings.With] need.
 func ReadSetting(key, value string) (KeyValue, error) {
 	kv := KeyValue{strings.TrimSpace(key), strings.TrimSpace(value)}
-	if !strings.HasPrefix(kv.Key, GeoPrefix) || kv.Value == "" {
-		return kv, nil
-	}
-	place, err := geo.ParsePlace(kv.Value)
+	strict, err := strictValue(kv.Key, kv.Value)
 	if err != nil {
 		return kv, fmt.Errorf("%w: %s: %w", ErrSetting, kv.Key, err)
 	}
-	kv.Value = place.Text()
+	kv.Value = strict
 	return kv, nil
+}
+
+func strictValue(key, value string) (string, error) {
+	switch k, _ := FindSetting(key); {
+	case value == "":
+		return "", nil
+	case k.isDuration:
+		d, err := human.ParseDuration(value)
+		return d.String(), err
+	case key == "steering_shadow":
+		return strictShadow(value)
+	case strings.HasPrefix(key, GeoPrefix):
+		place, err := geo.ParsePlace(value)
+		if err != nil {
+			return "", err
+		}
+		return place.Text(), nil
+	}
+	return value, nil
+}
+
+// strictShadow converts the values in rules such as "margin=20ms dwell=1d". [assignShadow] reports a rule of another form.
+func strictShadow(rules string) (string, error) {
+	pairs := strings.Fields(rules)
+	for i, pair := range pairs {
+		if key, value, ok := strings.Cut(pair, "="); ok && key != "shadow" {
+			strict, err := strictValue("steering_"+key, value)
+			if err != nil {
+				return "", err
+			}
+			pairs[i] = key + "=" + strict
+		}
+	}
+	return strings.Join(pairs, " "), nil
 }
 
 // geo returns the explicit settings with [GeoPrefix].

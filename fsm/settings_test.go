@@ -73,6 +73,26 @@ func TestPlacesInTheLogAreReadAsEver(t *testing.T) {
 	}
 }
 
+func TestSettingsTakeDays(t *testing.T) {
+	for _, c := range []struct{ key, typed, want string }{
+		{"peer_expiry", "20d", "480h0m0s"},
+		{"keep_changes", "2 years", "17520h0m0s"},
+		{"steering_shadow", "dwell=1d margin_percent=5", "dwell=24h0m0s margin_percent=5"},
+		{"peer_expiry", "", ""},
+	} {
+		kv, err := fsm.ReadSetting(c.key, c.typed)
+		if err != nil || kv.Value != c.want {
+			t.Errorf("%s %s: %q, %v", c.key, c.typed, kv.Value, err)
+		}
+	}
+	if _, err := fsm.ReadSetting("peer_expiry", "6M"); !errors.Is(err, fsm.ErrSetting) {
+		t.Errorf("6M: %v", err)
+	}
+	if _, err := new(fsm.Settings).With("peer_expiry", "20d"); err == nil {
+		t.Error("the log takes days, which older members refuse")
+	}
+}
+
 func TestReadSetting(t *testing.T) {
 	for written, want := range map[string]string{
 		"52,37 4,89": "52.37,4.89", "52.37° N, 4.89° E Amsterdam, NL": "52.37,4.89 Amsterdam, NL", "-33.87, 151.21": "-33.87,151.21", "": "", "52,37 4": "refused",

@@ -65,6 +65,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/safefs"
@@ -390,12 +391,7 @@ func inspect(path string) (state, error) {
 	return found, nil
 }
 
-func someOf(names []string) string {
-	if len(names) > 3 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:3], ", "), len(names)-3)
-	}
-	return strings.Join(names, ", ")
-}
+func someOf(names []string) string { return human.List(names, 3) }
 
 // Read checks the directory and reads it without a lock, while rootd may be running.
 func Read(path string) (*Dir, error) {

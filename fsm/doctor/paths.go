@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
@@ -214,11 +215,7 @@ func list(all []*path) string {
 	for i, t := range all {
 		texts[i] = t.at.String()
 	}
-	const most = 4
-	if n := len(texts); n > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(texts[:most], ", "), n-most)
-	}
-	return strings.Join(texts, ", ")
+	return human.List(texts, 4)
 }
 
 // ports names the UDP ports of endpoints.

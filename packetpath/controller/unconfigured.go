@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
 )
@@ -87,10 +87,7 @@ func (c *Controller) unconfiguredProblems() []problem.Problem {
 		name := input.Clip(cmp.Or(nets.DeviceOrEmpty(k.network, k.device).Name, k.device.String()))
 		named = append(named, fmt.Sprintf("%s in network %s", name, k.network))
 	}
-	list := strings.Join(named, ", ")
-	if len(all) > mostNamed {
-		list += fmt.Sprintf(" and %d more", len(all)-mostNamed)
-	}
+	list := human.ListOf(named, len(all))
 	return []problem.Problem{problem.DeviceUnconfigured.Newf("",
 		"devices keep asking for a configuration that was sent to them: %s; "+
 			"their path probably drops large packets or fragments: run rootctl doctor there", list)}

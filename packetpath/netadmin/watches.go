@@ -2,13 +2,12 @@ package netadmin
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/input"
@@ -101,10 +100,7 @@ func (svc *Service) offlineProblems() (all []problem.Problem) {
 			}
 		}
 		offline = offline[count:]
-		list, name := strings.Join(named, ", "), id.String()
-		if count > mostNamed {
-			list += fmt.Sprintf(" and %d more", count-mostNamed)
-		}
+		list, name := human.ListOf(named, count), id.String()
 		if n, exists := svc.view.State().Networks.Network(id); exists {
 			name = cmp.Or(n.Name, name)
 		}

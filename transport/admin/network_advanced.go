@@ -13,7 +13,7 @@ func (s *NetworkSettings) CertificateWindow() string { return SecondsText(s.Cert
 
 // ParseCertificateWindow reads a duration, and returns it in seconds. The log checks its limits.
 func ParseCertificateWindow(text string) (seconds uint32, err error) {
-	seconds, err = ParseSeconds(text)
+	seconds, err = ParseShortSeconds(text)
 	if err != nil || seconds == 0 {
 		return 0, fmt.Errorf("certificate window %q: write a time from 5m to 2h, with its unit", text)
 	}

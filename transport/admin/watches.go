@@ -22,7 +22,7 @@ func (n *Network) ParseWatch(text string) (w TagWatch, err error) {
 	if err != nil {
 		return w, err
 	}
-	w.Seconds, err = ParseSeconds(strings.TrimPrefix(strings.TrimSpace(duration), "after "))
+	w.Seconds, err = ParseShortSeconds(strings.TrimPrefix(strings.TrimSpace(duration), "after "))
 	if err == nil && w.Seconds == 0 {
 		err = fmt.Errorf("watch %q: write the tag and how long a device may be offline, such as %q", text, tag+" 10m")
 	}

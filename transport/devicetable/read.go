@@ -346,7 +346,7 @@ func (r *reader) readInventory(row *Row, cells []string) {
 	if strings.EqualFold(text, "none") {
 		text = "never"
 	}
-	seconds, err := admin.ParseSeconds(text)
+	seconds, err := admin.ParseShortSeconds(text)
 	if err != nil {
 		r.skippedWatches++
 		return

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -120,7 +121,7 @@ func subjectsOf(changes []admin.ChangeRecord) string {
 		}
 	}
 	slices.Sort(subjects)
-	return listFirst(slices.Compact(subjects), mostListed)
+	return human.List(slices.Compact(subjects), mostListed)
 }
 
 func subjectsOfObject(o *admin.ChangedObject) (subjects []string) {
@@ -135,12 +136,4 @@ func subjectsOfObject(o *admin.ChangedObject) (subjects []string) {
 		subjects = append(subjects, prefix+f.Field)
 	}
 	return subjects
-}
-
-// listFirst joins the first texts of a list, and counts the others.
-func listFirst(texts []string, most int) string {
-	if len(texts) <= most {
-		return strings.Join(texts, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(texts[:most], ", "), len(texts)-most)
 }

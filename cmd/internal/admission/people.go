@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -205,7 +206,7 @@ func (n *named) checkNoAccountRemains(s *fsm.State) error {
 	if len(candidates) == 0 || strings.HasPrefix(n.name, subjectPrefix) {
 		return nil
 	}
-	listed := listFirst(candidates, mostListed)
+	listed := human.List(candidates, mostListed)
 	why := fmt.Sprintf("%s is refused from now on, but this person may have an account without a verified address: %s", n.name, listed)
 	return admin.Refuse("", why, "find that account with rootctl person list, and block it; if there is none, add --in-advance")
 }

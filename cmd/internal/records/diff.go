@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -138,13 +139,7 @@ func (c *Collection[T]) describe(r *record.Record) string {
 func joinWords(first, second string) string { return strings.TrimSpace(first + " " + second) }
 
 // some joins the first names of a list, and counts the others.
-func some(names []string) string {
-	const most = 5
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-}
+func some(names []string) string { return human.List(names, 5) }
 
 // parts joins the texts that are not empty.
 func parts(texts ...string) string {

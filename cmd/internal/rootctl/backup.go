@@ -194,8 +194,8 @@ func newBackupSet(e *env) *cobra.Command {
 	}
 	f, usual := c.Flags(), backup.NewPolicy(nil)
 	f.BoolVar(&o.off, "off", false, "make no backups; those that exist stay")
-	f.DurationVar(&o.every, "every", usual.Every, "time between two full backups")
-	f.DurationVar(&o.history, "history", usual.History, "how far back any moment can be restored")
+	durationVar(f, &o.every, "every", usual.Every, "time between two full backups")
+	durationVar(f, &o.history, "history", usual.History, "how far back any moment can be restored")
 	f.Var(&o.historySize, "history-size", "limit of the changes in each copy; the oldest go first")
 	f.BoolVar(&o.seal, "seal", false, "encrypt new full backups in the store as a whole (default: yes in a new store); "+
 		"--seal=false ends that")

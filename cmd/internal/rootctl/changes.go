@@ -3,12 +3,14 @@ package rootctl
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -105,6 +107,9 @@ func secondsSince(text string, now time.Time) (int, error) {
 	words := strings.ToUpper(strings.Join(strings.Fields(text), " "))
 	if words == "" {
 		return 0, nil
+	}
+	if _, err := human.ParseDuration(text); errors.Is(err, human.ErrAmbiguous) {
+		return 0, usageError("--since %v", err)
 	}
 	for _, phrase := range []string{words, words + " AGO", words + " 00:00"} { // a day begins at midnight
 		if at, ok := readMoment(phrase, now); ok && at.Before(now) {

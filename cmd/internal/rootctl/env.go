@@ -255,7 +255,7 @@ func newRoot(e *env) *cobra.Command {
 	f.StringVar(&e.address, "address", e.setting("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
 	f.StringVar(&e.pass, "cert", e.setting("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
 	f.StringVarP(&e.output, "output", "o", "table", "table or json")
-	f.DurationVar(&e.timeout, "timeout", 30*time.Second, "longest wait for an answer from rootd")
+	durationVar(f, &e.timeout, "timeout", 30*time.Second, "longest wait for an answer from rootd")
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 
 	addCommands(root, e)

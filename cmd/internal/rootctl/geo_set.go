@@ -33,7 +33,7 @@ func newGeoSet(e *env) *cobra.Command {
 			return e.print(db, err, func() { e.fields("database", describeGeoDatabase(db)) })
 		},
 	}
-	c.Flags().DurationVar(&limit, "wait", limit, "longest wait for the members; 0: do not wait")
+	durationVar(c.Flags(), &limit, "wait", limit, "longest wait for the members; 0: do not wait")
 	return c
 }
 

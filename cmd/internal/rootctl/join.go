@@ -94,7 +94,7 @@ func newJoin(e *env) *cobra.Command {
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the member's name)")
 	o.start.add(c)
-	f.DurationVar(&o.wait, "wait", 10*time.Minute, "longest wait for the member to catch up and be promoted; 0: do not wait. "+
+	durationVar(f, &o.wait, "wait", 10*time.Minute, "longest wait for the member to catch up and be promoted; 0: do not wait. "+
 		"Without --start and --wait, join waits only if rootd is already running")
 	return c
 }

@@ -477,7 +477,7 @@ func newMemberDrain(e *env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&plan, "plan", false, "show the effect and change nothing") // see renamedFlags
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return at once; the drain continues")
-	c.Flags().DurationVar(&timeout, "wait", 0,
+	durationVar(c.Flags(), &timeout, "wait", 0,
 		"longest wait; after it the command fails and the drain continues. Without it, the command waits as long as devices move")
 	outageFlag(c, &alone)
 	return c

@@ -2,11 +2,12 @@ package rootctl
 
 import (
 	"cmp"
-	"math"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/internal/human"
 )
 
 // parseMoment reads the value of --at. Without a zone, a time is in that of now. Without a date, it is the last such time. A date alone is
@@ -25,8 +26,8 @@ func parseMoment(text string, now time.Time) (time.Time, error) {
 // readMoment reads a text in upper case, with single blanks.
 func readMoment(text string, now time.Time) (time.Time, bool) {
 	if length, relative := strings.CutSuffix(text, " AGO"); relative {
-		d, ok := readLength(length)
-		return now.Add(-d), ok
+		d, err := human.ParseShortDuration(length)
+		return now.Add(-d), err == nil
 	}
 	if text == "NOW" {
 		return now, true
@@ -122,53 +123,4 @@ func cutZone(text string, now time.Time) (rest string, zone *time.Location, ok b
 		}
 	}
 	return "", nil, false
-}
-
-var lengthPart = regexp.MustCompile(`^(?:(\d+(?:\.\d+)?) ?|AN? )([A-Z]+)(?:,? (?:AND )?)?`)
-
-// lengthUnits has the words for each unit, between blanks.
-var lengthUnits = map[time.Duration]string{
-	time.Millisecond:   " MS ",
-	time.Second:        " S SEC SECS SECOND SECONDS ",
-	time.Minute:        " M MIN MINS MINUTE MINUTES ",
-	time.Hour:          " H HR HRS HOUR HOURS ",
-	24 * time.Hour:     " D DAY DAYS ",
-	7 * 24 * time.Hour: " W WEEK WEEKS ",
-}
-
-// readLength reads such as 1D 3H, 5 MINUTES or AN HOUR.
-func readLength(text string) (time.Duration, bool) {
-	text, negative := strings.CutPrefix(text, "-")
-	var sum float64
-	for first := true; first || text != ""; first = false {
-		m := lengthPart.FindStringSubmatch(text)
-		if m == nil {
-			return 0, false
-		}
-		amount := 1.0
-		if m[1] != "" {
-			amount, _ = strconv.ParseFloat(m[1], 64) // too many digits give infinity
-		}
-		unit := unitOf(m[2])
-		if unit == 0 {
-			return 0, false
-		}
-		sum, text = sum+amount*float64(unit), text[len(m[0]):]
-	}
-	if sum > math.MaxInt64/2 {
-		return 0, false
-	}
-	if negative {
-		sum = -sum
-	}
-	return time.Duration(sum), true
-}
-
-func unitOf(word string) time.Duration {
-	for unit, words := range lengthUnits {
-		if strings.Contains(words, " "+word+" ") {
-			return unit
-		}
-	}
-	return 0
 }

@@ -51,7 +51,7 @@ func TestMoment(t *testing.T) {
 		"@1796133750000":                  "write 14:02",
 		"14:02 PST":                       "write 14:02",
 		"14:02 +2500":                     "write 14:02",
-		"5 months ago":                    "write 14:02",
+		"5 months ago":                    "2026-07-24T14:00:00Z",
 		"5 ago":                           "write 14:02",
 		"99999999999 weeks ago":           "write 14:02",
 		"0026-12-01 14:02":                "write 14:02",

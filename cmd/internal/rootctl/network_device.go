@@ -85,7 +85,7 @@ func devicesBefore(r *admin.CommandResult) map[vl1.Address]*admin.Device {
 }
 
 func newDeviceAuthorize(e *env) *cobra.Command {
-	var lasts secondsFlag
+	lasts := accessEndFlag{env: e}
 	c := &cobra.Command{
 		Use:   "authorize NETWORK DEVICE...",
 		Short: "Authorize devices in a network",
@@ -94,7 +94,7 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 			"  rootctl network device authorize home guest --for 8h",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := &admin.DevicesCommand{Names: args[1:], Lists: true, ForSeconds: uint32(lasts)}
+			change := &admin.DevicesCommand{Names: args[1:], Lists: true, ForSeconds: uint32(lasts.secondsFlag)}
 			change.Authorized = true
 			change.Mark(&change.Authorized)
 			if cmd.Flags().Changed("for") {
@@ -117,7 +117,7 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().Var(&lasts, "for", "end the access after so long, such as 8h or 30d; \"never\" takes an end away")
+	c.Flags().Var(&lasts, "for", "end the access after a duration or a date, such as 8h, 30d or 2027-03-31; \"never\" removes the end")
 	return c
 }
 

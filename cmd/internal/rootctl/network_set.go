@@ -193,7 +193,7 @@ type deviceSetOptions struct {
 	tags         []string
 	capabilities []string
 	owner, note  string
-	watch        secondsFlag
+	watch        shortSecondsFlag
 	items        deviceItemOptions
 }
 

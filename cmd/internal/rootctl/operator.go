@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/safefs"
@@ -42,8 +43,8 @@ func newOperatorCreate(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return operatorCreate(cmd.Context(), e, args[0], &o) },
 	}
 	f := c.Flags()
-	f.DurationVar(&o.life, "ttl", pki.OperatorLife, "time until the certificate expires, up to "+pki.OperatorLifeMax.String())
-	f.DurationVar(&o.life, "life", pki.OperatorLife, "") // its former name
+	durationVar(f, &o.life, "ttl", pki.OperatorLife, "time until the certificate expires, up to "+human.Duration(pki.OperatorLifeMax))
+	durationVar(f, &o.life, "life", pki.OperatorLife, "") // its former name
 	_ = f.MarkHidden("life")
 	f.BoolVar(&o.readOnly, "read-only", false, "allow no changes")
 	f.StringVar(&o.out, "out", "", "file to create (default: NAME.pem)")

@@ -8,11 +8,11 @@ import (
 	"io"
 	"iter"
 	"net/netip"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -101,55 +101,18 @@ func (e *env) fields(pairs ...string) {
 	_ = w.Flush() // see printf
 }
 
-// stamp formats a time in UTC, or returns "" for none.
-func stamp(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.UTC().Format("2006-01-02 15:04:05Z")
-}
+// Short names for the formats that most commands use.
+func stamp(t time.Time) string              { return human.Stamp(t) }
+func span(d time.Duration) string           { return human.Span(d) }
+func count[N human.Integer](n N) string     { return human.Count(n) }
+func bytesText[N human.Integer](n N) string { return human.Bytes(n) }
+func plural(n int, one, many string) string { return human.Plural(n, one, many) }
 
 func ago(now, t time.Time) string {
 	if t.IsZero() {
 		return "never"
 	}
 	return span(now.Sub(t)) + " ago"
-}
-
-// span formats a duration with at most two units.
-func span(d time.Duration) string {
-	d = max(0, d)
-	switch s := int64(d / time.Second); {
-	case s < 60:
-		return fmt.Sprintf("%ds", s)
-	case s < 3600:
-		return fmt.Sprintf("%dm %ds", s/60, s%60)
-	case s < 86400:
-		return fmt.Sprintf("%dh %dm", s/3600, s%3600/60)
-	default:
-		return fmt.Sprintf("%dd %dh", s/86400, s%86400/3600)
-	}
-}
-
-// count formats a number with thousands separators: 1,234,567.
-func count[T int | int64 | uint64](n T) string {
-	s := strconv.FormatInt(int64(n), 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-func bytesText[T int64 | uint64](n T) string {
-	const units = "KMGT"
-	if n < 1<<10 {
-		return fmt.Sprintf("%d B", n)
-	}
-	v, u := float64(n)/1024, 0
-	for v >= 1024 && u < len(units)-1 {
-		v, u = v/1024, u+1
-	}
-	return fmt.Sprintf("%.1f %ciB", v, units[u])
 }
 
 func rate(v float64) string {
@@ -160,13 +123,6 @@ func rate(v float64) string {
 }
 
 func orDash(s string) string { return cmp.Or(s, "-") }
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return count(n) + " " + many
-}
 
 func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
 

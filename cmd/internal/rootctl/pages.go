@@ -126,7 +126,7 @@ func newPagesSet(e *env) *cobra.Command {
 	f.StringVar(&acme.Email, "acme-email", "", "address for notices of the authority")
 	f.StringVar(&acme.Directory, "acme-directory", "", "URL of another authority (default: Let's Encrypt)")
 	f.StringVar(&rootFile, "acme-root", "", "file with the certificate that verifies this URL, for a private authority")
-	f.DurationVar(&limit, "wait", 3*time.Minute, "longest wait for the certificate; 0: do not wait")
+	durationVar(f, &limit, "wait", 3*time.Minute, "longest wait for the certificate; 0: do not wait")
 	c.MarkFlagsMutuallyExclusive("no-acme", "acme-directory")
 	return c
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -28,11 +29,7 @@ func (e *env) printSummary(s planSummary) {
 
 // firstNames joins the first names of a list of so many, and counts the others.
 func firstNames(names []string, total int) string {
-	names = names[:min(len(names), namesInSummary)]
-	if total <= len(names) {
-		return strings.Join(names, ", ")
-	}
-	return strings.TrimSpace(fmt.Sprintf("%s and %s more", strings.Join(names, ", "), count(total-len(names))))
+	return human.ListOf(names[:min(len(names), namesInSummary)], total)
 }
 
 func deviceInDiff(d *admin.DeviceDiff) string {

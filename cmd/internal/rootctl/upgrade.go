@@ -63,8 +63,8 @@ func newUpgrade(e *env) *cobra.Command {
 		"\"\": none. Without --inventory, only if it is given")
 	f.StringVar(&o.To, "to", "", "with --inventory: version that each member must report afterwards")
 	f.StringVar(&own.key, "key", "", "sign FILE with the secret key in this file")
-	f.DurationVar(&own.watch, "watch", 2*time.Minute, "how long the first member is checked")
-	f.DurationVar(&own.bake, "bake", 10*time.Minute, "how long this cluster must be healthy before another one follows")
+	durationVar(f, &own.watch, "watch", 2*time.Minute, "how long the first member is checked")
+	durationVar(f, &own.bake, "bake", 10*time.Minute, "how long this cluster must be healthy before another one follows")
 	c.MarkFlagsMutuallyExclusive("resume", "rollback", "abandon")
 	return c
 }
@@ -91,7 +91,7 @@ func rollFlags(c *cobra.Command, o *rollOptions, own *clusterOptions) {
 	f.StringVar(&o.fleet, "inventory", "", "use the commands of this inventory file")
 	f.StringVar(&o.Only, "only", "", "only this cluster")
 	f.StringVar(&o.Canary, "canary", "", "begin with this member; with --inventory, [CLUSTER/]MEMBER, and stop until --resume")
-	f.DurationVar(&own.settle, "settle", 20*time.Second, "how long each further member is checked")
+	durationVar(f, &own.settle, "settle", 20*time.Second, "how long each further member is checked")
 	f.BoolVar(&o.plan, "plan", false, "print the steps and every reason for a refusal")
 	f.BoolVar(&o.Force, "force", false, "go on although members or another root have problems")
 	f.BoolVar(&o.Resume, "resume", false, "watch the operation under way; with --inventory, continue one that was interrupted or stopped")

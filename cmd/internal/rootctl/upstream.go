@@ -60,7 +60,7 @@ func newUpstreamSet(e *env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&forward, "forward", false, "also pass the packets of devices for unknown destinations to these roots")
 	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "only check the file, and show its roots")
-	c.Flags().DurationVar(&limit, "wait", limit, "longest wait for an answer of a root; 0: do not wait")
+	durationVar(c.Flags(), &limit, "wait", limit, "longest wait for an answer of a root; 0: do not wait")
 	return c
 }
 

@@ -89,7 +89,7 @@ func newWebhookAdd(e *env) *cobra.Command {
 	}
 	c.Flags().StringSliceVar(&q.Subjects, "subject", nil, "only events about these: "+strings.Join(admin.Subjects(), ", ")+" (default: all)")
 	c.Flags().StringVar(&q.Format, "format", "", "one of "+strings.Join(admin.WebhookFormats(), ", ")+" (default: by the URL)")
-	c.Flags().Var((*secondsFlag)(&q.RetrySeconds), "retry-for", "how long an event is repeated, at most 7d (default: 6h)")
+	c.Flags().Var((*shortSecondsFlag)(&q.RetrySeconds), "retry-for", "how long an event is repeated, at most 7d (default: 6h)")
 	return c
 }
 

@@ -3,12 +3,12 @@ package webhook
 import (
 	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
@@ -56,10 +56,7 @@ func watchText(state *fsm.State, notice *lastseen.Notice, devices []watchedData)
 	for _, d := range devices[:min(len(devices), maxListed)] {
 		names = append(names, input.Clip(cmp.Or(d.Name, d.Address.String())))
 	}
-	list := strings.Join(names, ", ")
-	if more := notice.Count - len(names); more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
+	list := human.ListOf(names, notice.Count)
 	if len(devices) != 1 {
 		return fmt.Sprintf("%d devices are %s: %s.", notice.Count, condition, list)
 	}

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -198,7 +199,7 @@ func windowText(n *admin.Network) string {
 }
 
 func setWindow(n *admin.Network, text string) error {
-	d, err := time.ParseDuration(strings.ReplaceAll(text, " ", ""))
+	d, err := human.ParseShortDuration(text)
 	if err != nil || d < network.MinWindow || d > network.MaxWindow || d%time.Second != 0 {
 		return fmt.Errorf(`%q is not a time from "%.0fm" to "%.0fm"`, text, network.MinWindow.Minutes(), network.MaxWindow.Minutes())
 	}
@@ -275,7 +276,7 @@ func setWatches(n *admin.Network, all []string) (err error) {
 }
 
 func setWatch(d *device, text string) (err error) {
-	d.WatchSeconds, err = admin.ParseSeconds(text)
+	d.WatchSeconds, err = admin.ParseShortSeconds(text)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/input"
 )
 
@@ -171,7 +172,7 @@ func Text(p any) string {
 	case *float64:
 		return strconv.FormatFloat(*p, 'f', -1, 64)
 	case *time.Duration:
-		return shortDuration(*p)
+		return human.Duration(*p)
 	case *slog.Level:
 		return strings.ToLower(p.String())
 	case *netip.AddrPort:
@@ -245,32 +246,9 @@ func parseWorldID(s string) (uint64, error) {
 }
 
 func parseDuration(s string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		if err == nil && n <= 36500 {
-			return time.Duration(n) * 24 * time.Hour, nil
-		}
+	d, err := human.ParseDuration(s)
+	if d < 0 {
+		return 0, fmt.Errorf("%q is not a duration: it is negative", s)
 	}
-	d, err := time.ParseDuration(s)
-	if _, e := strconv.ParseUint(s, 10, 64); err != nil && e == nil {
-		return 0, fmt.Errorf("%q has no unit: write %ss or %sm", s, s, s)
-	}
-	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a duration, such as 500ms, 25s, 10m, 6h or 30d", s)
-	}
-	return d, nil
-}
-
-func shortDuration(d time.Duration) string {
-	if d != 0 && d%(24*time.Hour) == 0 {
-		return strconv.FormatInt(int64(d/(24*time.Hour)), 10) + "d"
-	}
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
+	return d, err
 }
