@@ -131,26 +131,17 @@ func (t *cloneTable) sources(device vl1.Address) []netip.Addr {
 	return nil
 }
 
-// cloneProblems returns a problem for each of the first identities that two machines use.
+// cloneProblems returns a problem for each identity that two machines use.
 func (c *Controller) cloneProblems() (all []problem.Problem) {
-	const most = 3
 	c.clones.mu.RLock()
 	devices := slices.Sorted(maps.Keys(c.clones.byDevice))
 	c.clones.mu.RUnlock()
-	more := 0
 	for _, a := range devices {
-		switch sources := c.CloneSources(a); {
-		case sources == nil:
-		case len(all) == most:
-			more++
-		default:
+		if sources := c.CloneSources(a); sources != nil {
 			all = append(all, problem.IdentityCloned.Newf(a.String(),
 				"two machines use the identity of device %s%s, %s, so neither is reached reliably: %s",
 				a, c.nameInBrackets(a), admin.CloneText(sources), admin.CloneHint))
 		}
-	}
-	if more > 0 {
-		all = append(all, problem.IdentityCloned.Newf("", "more identities that two machines use: %d; rootctl device list marks them", more))
 	}
 	return all
 }

@@ -113,22 +113,26 @@ func GroupsIn(n *network.Network) []string { return netadmin.GroupsIn(n) }
 //
 // Deprecated: use [Controller.ListProblems].
 func (c *Controller) Problems() (all []string) {
-	return problem.Texts(problem.In(c.ListProblems(), problem.StatusProblems))
+	return problem.Texts(problem.ForUpgrade(c.ListProblems()))
 }
 
 // CloneNotices returns a sentence for each of the first identities that two machines use.
 //
 // Deprecated: use [Controller.ListProblems].
-func (c *Controller) CloneNotices() (all []string) { return problem.Texts(c.cloneProblems()) }
+func (c *Controller) CloneNotices() (all []string) { return firstTexts(c.cloneProblems()) }
 
 // GatewayNotices returns a sentence for each of the first gateways that are down.
 //
 // Deprecated: use [Controller.ListProblems].
 func (c *Controller) GatewayNotices() (all []string) {
-	return problem.Texts(problem.Select(c.ListProblems(), func(k *problem.Kind) bool { return k == problem.GatewayDown }))
+	return firstTexts(problem.Select(c.ListProblems(), func(k *problem.Kind) bool { return k == problem.GatewayDown }))
 }
 
 // Flaws returns a sentence for each of the first settings of networks that cannot work.
 //
 // Deprecated: use [netadmin.Service.ListFlaws].
-func (c *Controller) Flaws() []string { return problem.Texts(c.admin.ListFlaws()) }
+func (c *Controller) Flaws() []string { return firstTexts(c.admin.ListFlaws()) }
+
+func firstTexts(all []problem.Problem) []string {
+	return problem.Texts(problem.Shorten(all, problem.MostShown))
+}

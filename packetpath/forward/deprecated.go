@@ -2,7 +2,9 @@ package forward
 
 import "github.com/rootd/rootd/transport/problem"
 
-// Problems returns the texts of [Forwarder.ListProblems].
+// Problems returns the first texts of [Forwarder.ListProblems].
 //
 // Deprecated: Use [Forwarder.ListProblems].
-func (f *Forwarder) Problems() (all []string) { return problem.Texts(f.ListProblems()) }
+func (f *Forwarder) Problems() (all []string) {
+	return problem.Texts(problem.Shorten(f.ListProblems(), problem.MostShown))
+}

@@ -282,9 +282,8 @@ func (f *Forwarder) Out() map[Port]bool {
 	return all
 }
 
-// ListProblems returns a problem for each of the first targets that do not answer.
+// ListProblems returns a problem for each target that does not answer.
 func (f *Forwarder) ListProblems() (all []problem.Problem) {
-	const most = 3
 	f.mu.Lock()
 	for _, c := range f.checks {
 		if why := c.failure.Load(); why != nil && !c.optional {
@@ -296,8 +295,5 @@ func (f *Forwarder) ListProblems() (all []problem.Problem) {
 	}
 	f.mu.Unlock()
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Text, b.Text) })
-	if more := len(all) - most; more > 0 {
-		all = append(all[:most], problem.ServiceTargetDown.Newf("", "more targets of services that this member does not reach: %d", more))
-	}
 	return all
 }

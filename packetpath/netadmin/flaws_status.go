@@ -62,18 +62,10 @@ func leftOver(n *network.Network, d *network.Device, ip netip.Addr) bool {
 	return getsAnother || len(n.Addresses(d)) > 0
 }
 
-// ListFlaws returns the first few settings of networks that cannot work. Front ends cannot show warnings, so this is where their users
+// ListFlaws returns the settings of networks that cannot work. Front ends cannot show warnings, so this is where their users
 // learn of them.
-func (svc *Service) ListFlaws() (all []problem.Problem) {
-	const most = 5
-	for _, found := range svc.flaws.list(svc.networks) {
-		all = append(all, found...)
-		if len(all) > most {
-			const more = "more settings of networks cannot work: rootctl network show NETWORK lists them"
-			return append(all[:most], problem.NetworkSettingBroken.New("", more))
-		}
-	}
-	return all
+func (svc *Service) ListFlaws() []problem.Problem {
+	return slices.Concat(svc.flaws.list(svc.networks)...)
 }
 
 func (svc *Service) networks() *network.Set { return svc.view.State().Networks }
@@ -89,23 +81,12 @@ func flawProblems(set *network.Set, n *network.Entry) (all []problem.Problem) {
 	return all
 }
 
-// ListProblems returns the first few problems of networks that the operator must fix.
+// ListProblems returns the problems of networks that the operator must fix.
 func (svc *Service) ListProblems() (all []problem.Problem) {
 	if why := svc.takeoverProblem.Load(); why != nil {
 		all = append(all, problem.TakeoverFailing.New("", *why))
 	}
-	const most = 3
-	more := 0
-	for _, p := range slices.Concat(svc.addressProblems.list(svc.networks)...) {
-		if len(all) <= most {
-			all = append(all, p)
-		} else if p.Is(problem.DevicesWithoutAddress) {
-			more++
-		}
-	}
-	if more > 0 {
-		all = append(all, problem.DevicesWithoutAddress.Newf("", "more networks with authorized devices without an address: %d", more))
-	}
+	all = append(all, slices.Concat(svc.addressProblems.list(svc.networks)...)...)
 	return slices.Concat(all, svc.gatewayProblems(), svc.offlineProblems())
 }
 

@@ -140,37 +140,27 @@ func (svc *Service) Gateways() (all []GatewayOf) {
 	return all
 }
 
-// gatewayProblems returns a problem for each of the first gateways that are down, and the same for those that do not forward.
+// gatewayProblems returns a problem for each gateway that is down, does not forward, or is outdated.
 func (svc *Service) gatewayProblems() (all []problem.Problem) {
-	const most = 3
 	gateways := svc.Gateways()
 	inState := func(state string) []GatewayOf {
 		return slices.DeleteFunc(slices.Clone(gateways), func(g GatewayOf) bool { return g.State != state })
 	}
-	down, dropping := inState(admin.GatewayDown), inState(admin.GatewayNotForwarding)
-	for _, g := range down[:min(len(down), most)] {
+	for _, g := range inState(admin.GatewayDown) {
 		all = append(all, problem.GatewayDown.Newf(g.Network.ID.String()+"/"+g.Address.String(),
 			"network %s (%s): gateway %s is down since %s: start it, or remove it from the routes",
 			g.Network.ID, g.Network.Name, g.Name, g.Since.Format(time.RFC3339)))
 	}
-	if len(down) > most {
-		all = append(all, problem.GatewayDown.Newf("",
-			"more gateways that are down: %d; rootctl network show NETWORK lists them", len(down)-most))
-	}
-	for _, g := range dropping[:min(len(dropping), most)] {
+	for _, g := range inState(admin.GatewayNotForwarding) {
 		all = append(all, problem.GatewayNotForwarding.Newf(g.Network.ID.String()+"/"+g.Address.String(),
 			"network %s (%s): gateway %s does not forward to %s: on it, run sh /etc/zerotier-gateway/%[1]s check",
 			g.Network.ID, g.Network.Name, g.Name, strings.Join(each(g.Failures.NotForwarding, netip.Prefix.String), " and ")))
 	}
-	if len(dropping) > most {
-		all = append(all, problem.GatewayNotForwarding.Newf("",
-			"more gateways that do not forward: %d; rootctl network show NETWORK lists them", len(dropping)-most))
-	}
-	return append(all, outdatedGateways(gateways, most)...)
+	return append(all, outdatedGateways(gateways)...)
 }
 
-// outdatedGateways returns a problem for each of the first gateways that an earlier release or an operator has set up.
-func outdatedGateways(gateways []GatewayOf, most int) (all []problem.Problem) {
+// outdatedGateways returns a problem for each gateway that an earlier release or an operator has set up.
+func outdatedGateways(gateways []GatewayOf) (all []problem.Problem) {
 	for _, g := range gateways {
 		var effect string
 		switch {
@@ -186,10 +176,6 @@ func outdatedGateways(gateways []GatewayOf, most int) (all []problem.Problem) {
 		all = append(all, problem.GatewayOutdated.Newf(g.Network.ID.String()+"/"+g.Address.String(),
 			"network %s (%s): gateway %s %s: install nftables on it, and run the install command of a new gateway invitation there",
 			g.Network.ID, g.Network.Name, g.Name, effect))
-	}
-	if more := len(all) - most; more > 0 {
-		return append(all[:most], problem.GatewayOutdated.Newf("",
-			"more gateways that lack a part of the setup: %d; rootctl network show NETWORK -o json lists them", more))
 	}
 	return all
 }

@@ -71,6 +71,8 @@ type Kind struct {
 	Event  string // the type of the webhook event that has always announced this problem, such as [EventBackupFailed]
 	Fields Field  // the lists that have the sentence; 0: StatusNotices
 	Group  string // the kind of finding in rootctl doctor, if it is not the one that [Kind.DoctorKind] derives
+
+	more string // of a numerous kind: the text that counts the problems which [Shorten] leaves out, with %s for their number
 }
 
 // Types of webhook events that announce only some kinds of problems.

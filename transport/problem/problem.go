@@ -94,15 +94,16 @@ func In(all []Problem, field Field) []Problem {
 // Fold returns the list as operators see it: one problem for each cause, the worst first. A problem that is part of another one
 // ([Kind.PartOf]) becomes one of its details. So does a problem that has the code and the subject of an earlier one.
 func Fold(all []Problem) []Problem {
+	first := indexProblems(all)
 	details := make([][]string, len(all))
 	for i, p := range all {
-		if cause := causeOf(all, i); cause != i {
+		if cause := first.causeOf(all, i); cause != i {
 			details[cause] = append(details[cause], p.Text)
 		}
 	}
 	folded := []Problem{}
 	for i, p := range all {
-		if causeOf(all, i) == i {
+		if first.causeOf(all, i) == i {
 			p.Details = details[i]
 			folded = append(folded, p)
 		}
@@ -111,16 +112,37 @@ func Fold(all []Problem) []Problem {
 	return folded
 }
 
+// firstIndex has the position of the first problem of each code, and of each code with a subject. A list can have thousands.
+type firstIndex struct {
+	ofCode    map[string]int
+	ofSubject map[[2]string]int
+}
+
+func indexProblems(all []Problem) firstIndex {
+	first := firstIndex{map[string]int{}, map[[2]string]int{}}
+	for i, p := range slices.Backward(all) {
+		first.ofCode[p.Code], first.ofSubject[[2]string{p.Code, p.Subject}] = i, i
+	}
+	return first
+}
+
 // causeOf returns the index of the problem under which all[i] is shown, which may be i. The recursion ends, because the compiler
 // refuses declarations that refer to each other in a cycle.
-func causeOf(all []Problem, i int) int {
+func (first firstIndex) causeOf(all []Problem, i int) int {
 	part, kind := all[i], all[i].Kind()
-	whole := slices.IndexFunc(all, func(other Problem) bool {
-		sameSubject := other.Subject == part.Subject
-		return slices.ContainsFunc(kind.PartOf, other.Is) || sameSubject && slices.ContainsFunc(kind.PartOfSame, other.Is)
-	})
-	if whole < 0 {
-		return slices.IndexFunc(all, func(other Problem) bool { return other.Code == part.Code && other.Subject == part.Subject })
+	var wholes []int
+	for _, k := range kind.PartOf {
+		if at, found := first.ofCode[k.Code]; found {
+			wholes = append(wholes, at)
+		}
 	}
-	return causeOf(all, whole)
+	for _, k := range kind.PartOfSame {
+		if at, found := first.ofSubject[[2]string{k.Code, part.Subject}]; found {
+			wholes = append(wholes, at)
+		}
+	}
+	if len(wholes) == 0 {
+		return first.ofSubject[[2]string{part.Code, part.Subject}]
+	}
+	return first.causeOf(all, slices.Min(wholes))
 }

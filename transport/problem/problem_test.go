@@ -1,6 +1,7 @@
 package problem_test
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -59,5 +60,35 @@ func TestFold(t *testing.T) {
 		if diff := cmp.Diff(c.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
+	}
+}
+
+func numbered(k *problem.Kind, count int) (all []problem.Problem) {
+	for i := range count {
+		all = append(all, k.Newf(fmt.Sprint(i), "%s %d", k.Code, i))
+	}
+	return all
+}
+
+func TestShorten(t *testing.T) {
+	all := slices.Concat(numbered(problem.GatewayDown, 1202), numbered(problem.MemberDown, 3), numbered(problem.IdentityCloned, 2))
+	want := []string{
+		"gateway-down 0", "gateway-down 1", "more gateways that are down: 1,200; rootctl network show NETWORK lists them",
+		"member-down 0", "member-down 1", "member-down 2", "identity-cloned 0", "identity-cloned 1",
+	}
+	if diff := cmp.Diff(want, problem.Texts(problem.Shorten(all, 2))); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+}
+
+func TestUpgradesCompareTheListOfLevel6(t *testing.T) {
+	all := slices.Concat(numbered(problem.ServiceWithoutRoute, 3), numbered(problem.DevicesWithoutAddress, 3),
+		numbered(problem.GatewayDown, 1), numbered(problem.LinkBlocked, 1))
+	want := []string{
+		"service-without-route 0", "service-without-route 1", "service-without-route 2", "devices-without-address 0", "link-blocked 0",
+		"more networks with authorized devices without an address: 2",
+	}
+	if diff := cmp.Diff(want, problem.Texts(problem.ForUpgrade(all))); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
 	}
 }

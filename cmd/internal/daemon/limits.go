@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +23,33 @@ const (
 	retriedSeconds = 3 // for which a limit with retries must refuse something before it is reported
 	limitLogEvery  = 10 * time.Second
 )
+
+// limitNames are the subjects of the problems. A webhook shows them when a problem has ended.
+var limitNames = map[packetpath.Limit]string{
+	packetpath.LimitNewIdentities:   "new devices",
+	packetpath.LimitValidationQueue: "queue of new devices",
+	packetpath.LimitRekeys:          "returning devices",
+	packetpath.LimitRekeyQueue:      "queue of returning devices",
+	packetpath.LimitSessions:        "sessions",
+	packetpath.LimitFragments:       "fragments",
+	packetpath.LimitHellos:          "HELLOs",
+	packetpath.LimitWhois:           "WHOIS requests",
+	packetpath.LimitEchoes:          "ECHOs",
+	packetpath.LimitGathers:         "multicast lookups",
+	packetpath.LimitGroups:          "multicast groups of a device",
+	packetpath.LimitSubscriptions:   "multicast groups of all devices",
+	packetpath.LimitConfigRequests:  "requests for configurations",
+	packetpath.LimitIntroductions:   "RENDEZVOUS",
+	packetpath.LimitRelayFrom:       "relayed traffic from a device",
+	packetpath.LimitRelayTo:         "relayed traffic to a device",
+	packetpath.LimitTCPClients:      "TCP connections of devices",
+	packetpath.LimitTCPBrowsers:     "portal connections of one address",
+	packetpath.LimitTCPTotal:        "all TCP connections",
+	packetpath.LimitTCPPackets:      "packets over TCP",
+	packetpath.LimitTCPQueue:        "queue of TCP devices",
+	packetpath.LimitPageConnections: "all portal connections",
+	packetpath.LimitPageRequests:    "portal requests",
+}
 
 func describeLimit(limit packetpath.Limit) limitText {
 	const fixed = "this limit has no setting"
@@ -86,7 +112,7 @@ func (m *member) limitHits() []packetpath.LimitHit {
 // limitProblems returns a problem for each of these limits.
 func (m *member) limitProblems() (all []problem.Problem) {
 	for _, hit := range m.limitHits() {
-		all = append(all, problem.LimitReached.Newf(fmt.Sprint(hit.Limit),
+		all = append(all, problem.LimitReached.Newf(limitNames[hit.Limit],
 			"member %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
 	}
 	return all

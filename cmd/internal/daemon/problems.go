@@ -78,14 +78,15 @@ func (m *member) isReady() bool {
 // Ready implements [upgrade.Host]. It returns isReady, and the problems that are declared with [problem.StatusProblems]. If the member
 // is not ready, there is at least one.
 func (m *member) Ready() (ready bool, problems []problem.Problem) {
-	return m.isReady(), problem.In(m.collect(m.ownProblems()), problem.StatusProblems)
+	return m.isReady(), problem.ForUpgrade(m.collect(m.ownProblems()))
 }
 
 // setProblems fills the fields of a status that are made from the list of problems.
 func setProblems(st *admin.Status, all []problem.Problem) {
-	texts := func(field problem.Field) []string { return problem.Texts(problem.In(all, field)) }
-	st.ProblemList, st.UpgradeProblems = problem.Fold(all), problem.In(all, problem.StatusProblems)
-	st.Problems, st.Notices, st.Targets = texts(problem.StatusProblems), texts(problem.StatusNotices), texts(problem.StatusTargets)
+	shown := problem.Shorten(all, problem.MostShown)
+	texts := func(field problem.Field) []string { return problem.Texts(problem.In(shown, field)) }
+	st.ProblemList, st.UpgradeProblems = problem.Fold(shown), problem.ForUpgrade(all)
+	st.Problems, st.Notices, st.Targets = problem.Texts(st.UpgradeProblems), texts(problem.StatusNotices), texts(problem.StatusTargets)
 	st.Warnings, st.Backups = texts(problem.StatusWarnings), texts(problem.StatusBackups)
 	for _, p := range all {
 		if p.Is(problem.MemberDown) {
@@ -98,7 +99,8 @@ func setProblems(st *admin.Status, all []problem.Problem) {
 func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 	all, err := a.Cluster.Members(ctx)
 	if err == nil {
-		all.Notices = problem.Texts(problem.In(a.m.collect(a.m.ownProblems(), a.m.otherProblems()), problem.MembersNotices))
+		shown := problem.Shorten(a.m.collect(a.m.ownProblems(), a.m.otherProblems()), problem.MostShown)
+		all.Notices = problem.Texts(problem.In(shown, problem.MembersNotices))
 	}
 	return all, err
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/problem"
 )
 
@@ -22,21 +23,37 @@ func TestProblemsDocument(t *testing.T) {
 	compareFile(t, path, marker, b.String())
 }
 
-// The alert RootdProblem leaves out the codes that have an alert of their own. A misspelled one would fire both.
-func TestAlertsNameDeclaredCodes(t *testing.T) {
+// An alert has the severity of its problems. RootdProblem must leave out exactly those, or a problem would fire two alerts, or none.
+func TestAlertsHaveTheSeveritiesOfTheirProblems(t *testing.T) {
 	rules, err := os.ReadFile("../../../scripts/monitoring/alerts.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	patterns := regexp.MustCompile(`code!~"([^"]+)"`).FindAllStringSubmatch(string(rules), -1)
-	if len(patterns) == 0 {
-		t.Fatal("no alert selects problems by their code")
-	}
-	for _, pattern := range patterns {
-		for code := range strings.SplitSeq(pattern[1], "|") {
-			if !slices.ContainsFunc(problem.Kinds(), func(k *problem.Kind) bool { return k.Code == code }) {
-				t.Errorf("alerts.yml names the code %s, which is not declared", code)
+	var withAlert, leftOut []string
+	for _, m := range regexp.MustCompile(`\{severity: (\w+)\} # as (.*)`).FindAllStringSubmatch(string(rules), -1) {
+		for code := range strings.FieldsSeq(m[2]) {
+			withAlert = append(withAlert, code)
+			if declared := (problem.Problem{Code: code}).Kind().Severity; string(declared) != m[1] {
+				t.Errorf("the alert for %s is %s, but the problem is declared as %q", code, m[1], declared)
 			}
 		}
+	}
+	for _, m := range regexp.MustCompile(`code!~"([^"]+)"`).FindAllStringSubmatch(string(rules), -1) {
+		leftOut = append(leftOut, strings.Split(m[1], "|")...)
+	}
+	slices.Sort(withAlert)
+	slices.Sort(leftOut)
+	if len(withAlert) == 0 || !slices.Equal(withAlert, leftOut) {
+		t.Errorf("these problems have an alert:\n%v\nbut RootdProblem leaves out:\n%v", withAlert, leftOut)
+	}
+}
+
+func TestEachLimitHasItsOwnName(t *testing.T) {
+	taken := map[string]bool{"": true}
+	for limit := packetpath.Limit(0); describeLimit(limit).what != ""; limit++ {
+		if taken[limitNames[limit]] {
+			t.Errorf("the limit of %q has the name %q", describeLimit(limit).what, limitNames[limit])
+		}
+		taken[limitNames[limit]] = true
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,7 +14,10 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // callProblems asks a member for its problems, not folded.
@@ -23,6 +28,8 @@ const (
 	askWithin     = 3 * time.Second // the member may itself wait a second for the leader
 
 	maxToldProblems = 64 // limits what the queue remembers; further problems begin when earlier ones have ended
+	maxToldOfKind   = 8  // of a numerous kind, so that it leaves room for the others
+	maxSentOfKind   = 50 // of a numerous kind, in the answer of a member
 	maxToldSubject  = 80 // bytes
 
 	eventBegan = "problem.began"
@@ -72,7 +79,7 @@ func keyOf(p problem.Problem) records.ToldProblem {
 func (s *survey) causes() []problem.Problem {
 	var all []problem.Problem
 	for _, list := range s.lists {
-		all = append(all, problem.Fold(list)...)
+		all = append(all, problem.Fold(problem.Shorten(list, problem.MostShown))...)
 	}
 	return distinct(all)
 }
@@ -83,9 +90,15 @@ func (s *survey) announcedBy(eventType string) []problem.Problem {
 }
 
 // mayHave reports whether a problem lasts, or may last. It has not ended if it has become a detail of another one, or if its member is
-// silent.
+// silent. In a list that was shortened, a problem without a subject stands for any of its kind.
 func (s *survey) mayHave(key records.ToldProblem) bool {
-	isIt := func(p problem.Problem) bool { return keyOf(p) == key }
+	isIt := func(p problem.Problem) bool {
+		if p.Code != key.Code || p.Member != key.Member {
+			return false
+		}
+		isSummary := p.Kind().IsNumerous() && (p.Subject == "" || key.Subject == "")
+		return isSummary || keyOf(p) == key
+	}
 	inList := func(list []problem.Problem) bool { return slices.ContainsFunc(list, isIt) }
 	return slices.Contains(s.silent, key.Member) || slices.ContainsFunc(s.lists, inList)
 }
@@ -137,11 +150,22 @@ func (t *problemTracker) changes(
 		changes = withChange(changes, eventEnded, problem.Problem{Code: key.Code, Subject: key.Subject, Member: key.Member})
 	}
 	for _, p := range seen.causes() {
-		if key := keyOf(p); !slices.Contains(told, key) && hasLasted(difference{key, false}) && len(next) < maxToldProblems {
+		if key := keyOf(p); !slices.Contains(told, key) && hasLasted(difference{key, false}) && hasRoom(next, p.Kind()) {
 			changes, next = withChange(changes, eventBegan, p), append(next, key)
 		}
 	}
 	return changes, next
+}
+
+// hasRoom reports whether the queue can remember another problem of a kind.
+func hasRoom(told []records.ToldProblem, kind *problem.Kind) bool {
+	ofKind := 0
+	for _, key := range told {
+		if key.Code == kind.Code {
+			ofKind++
+		}
+	}
+	return len(told) < maxToldProblems && (!kind.IsNumerous() || ofKind < maxToldOfKind)
 }
 
 // withChange adds a problem to the change for its kind.
@@ -166,13 +190,13 @@ func (c *problemChange) event(state *fsm.State, now time.Time) records.Event {
 		listed = append(listed, occurrence{clip(p.Subject, maxToldSubject), p.Member, clip(p.Text, maxText)})
 	}
 	k := c.kind
-	return newEvent(state, now, c.eventType, c.text(), map[string]any{
+	return newEvent(state, now, c.eventType, c.text(state), map[string]any{
 		"code": k.Code, "severity": k.Severity, "title": k.Title, "fix": k.Fix, "page": k.Page, "count": len(c.problems), "problems": listed,
 	})
 }
 
 // text returns the message for a chat. It describes the first problem.
-func (c *problemChange) text() string {
+func (c *problemChange) text(state *fsm.State) string {
 	first := c.problems[0]
 	heading := fmt.Sprintf("%s [%s]", c.kind.Title, c.kind.Code)
 	if first.Member != "" {
@@ -184,8 +208,33 @@ func (c *problemChange) text() string {
 	if c.eventType == eventBegan {
 		return heading + ". " + admin.Sentence(first.Text)
 	}
-	if first.Subject != "" {
-		heading += ": " + first.Subject
+	if subject := describeSubject(state, first); subject != "" {
+		heading += ": " + subject
 	}
 	return "Resolved: " + heading + "."
+}
+
+// describeSubject returns the subject of a problem with names in place of IDs. The subjects of networks are NETWORK, NETWORK/DEVICE and
+// NETWORK/SERVICE[/PORT].
+func describeSubject(state *fsm.State, p problem.Problem) string {
+	if _, err := strconv.Atoi(p.Subject); err == nil && p.Is(problem.LimitReached) {
+		return "" // members of feature level 6 number their limits
+	}
+	first, rest, _ := strings.Cut(p.Subject, "/")
+	id, err := vl2.ParseNetworkID(first)
+	if err != nil {
+		return p.Subject
+	}
+	n, exists := state.Networks.Network(id)
+	if !exists {
+		return p.Subject
+	}
+	network := "network " + input.Clip(cmp.Or(n.Name, first))
+	if rest == "" {
+		return network
+	}
+	if a, err := vl1.ParseAddress(rest); err == nil {
+		rest = cmp.Or(state.Networks.DeviceOrEmpty(id, a).Name, rest)
+	}
+	return input.Clip(rest) + " in " + network
 }

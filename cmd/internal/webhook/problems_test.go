@@ -1,6 +1,9 @@
 package webhook
 
 import (
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +20,12 @@ func TestProblemsBeginAndEndOnce(t *testing.T) {
 	blocked.Member = "m2"
 	off, down := problem.BackupsOff.New("", "backups are off"), problem.MemberDown.New("m3", "m3 is down")
 	has := func(all ...problem.Problem) *survey { return &survey{lists: [][]problem.Problem{all, all}} }
+	var gateways []problem.Problem
+	for i := range 100 {
+		gateways = append(gateways, problem.GatewayDown.New(fmt.Sprint("g", i), "a gateway is down"))
+	}
+	last := gateways[len(gateways)-1]
+	shortened := problem.Shorten(gateways, 0)
 	type step struct {
 		seen    *survey
 		seconds int
@@ -35,6 +44,11 @@ func TestProblemsBeginAndEndOnce(t *testing.T) {
 			"one that becomes a detail",
 			[]step{{has(blocked), 90}, {has(blocked, down), 300}},
 			[]string{"problem.began link-blocked", "problem.began member-down"},
+		},
+		{
+			"one that a shortened list leaves out",
+			[]step{{has(last), 90}, {has(shortened...), 300}, {has(last), 300}},
+			[]string{"problem.began gateway-down", "problem.began gateway-down"},
 		},
 		{"its member is silent", []step{{has(blocked), 90}, {&survey{silent: []string{"m2"}}, 300}}, []string{"problem.began link-blocked"}},
 	} {
@@ -56,6 +70,38 @@ func TestProblemsBeginAndEndOnce(t *testing.T) {
 		}
 		if diff := cmp.Diff(c.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
+		}
+	}
+}
+
+func TestNumerousProblemsLeaveRoomForOthers(t *testing.T) {
+	var tracker problemTracker
+	var told []records.ToldProblem
+	var all []problem.Problem
+	now := time.Now()
+	look := func() {
+		for range 2 {
+			now = now.Add(downFor)
+			_, told = tracker.changes(now, &survey{lists: [][]problem.Problem{all}}, told)
+		}
+	}
+	for i := range 2 * maxToldProblems { // each displaces the earlier ones from the first places
+		all = slices.Insert(all, 0, problem.GatewayDown.New(fmt.Sprint(i), "a gateway is down"))
+		look()
+	}
+	down := problem.MemberDown.New("m3", "m3 is down")
+	all = append(all, down)
+	look()
+	if !slices.Contains(told, keyOf(down)) || !slices.Contains(told, keyOf(all[len(all)-2])) {
+		t.Errorf("the first gateway and the member must be among %v", told)
+	}
+}
+
+func TestResolvedHasNoNumberOfALimit(t *testing.T) {
+	for subject, want := range map[string]string{"7": "[limit-reached].", "WHOIS requests": "[limit-reached]: WHOIS requests."} {
+		change := problemChange{eventEnded, problem.LimitReached, []problem.Problem{problem.LimitReached.New(subject, "")}}
+		if got := change.text(new(fsm.State)); !strings.HasSuffix(got, want) {
+			t.Errorf("%q does not end with %q", got, want)
 		}
 	}
 }

@@ -54,7 +54,7 @@ var _ admin.Webhooks = (*Service)(nil)
 // New returns a service. Call it before the cluster runs. It sends nothing before [Service.Run].
 func New(o Options) *Service {
 	callProblems.Handle(o.Cluster.Calls, func(ctx context.Context, _ pki.Peer, _ cluster.None) ([]problem.Problem, error) {
-		return o.Problems(ctx), nil
+		return problem.Shorten(o.Problems(ctx), maxSentOfKind), nil
 	})
 	return &Service{o: o, key: records.NewKey(o.Identity), records: records.NewEditor(o.Cluster)}
 }
