@@ -74,7 +74,7 @@ func newInit(e *env) *cobra.Command {
 	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
 	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the member's name); with --from: which one, if the store has several")
 	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this member for the planet; may be repeated (default: guessed from the network interfaces)")
-	o.second.flag(f)
+	o.second.flag(f, "none")
 	f.StringVar(&o.identity, "identity", "", "use this identity.secret, or that of the zerotier-one with this home directory, instead of a new one")
 	f.StringVar(&o.planet, "planet", "", "use this planet file instead of a new one; needs --identity")
 	f.StringVar(&o.key, "key", "", "use this signing key (text, mkworld's .c25519, or a world definition with signingKey_SECRET)")
@@ -169,9 +169,6 @@ func initialize(ctx context.Context, e *env, o *initOptions) error {
 		if err := e.sealFor(recoveryKey, d); err != nil {
 			return err
 		}
-	}
-	if o.second.offered && d.Created {
-		e.note("UDP port %d is in the planet, too, for devices whose network blocks %d: open both in the firewall. To drop it, set endpoints in rootd.toml; to refuse it, add --second-port none", o.second.port, defaultPort)
 	}
 	planetExisted := !d.Created || opts.Planet != nil
 	endpointsGiven := len(o.endpoints) > 0 || o.second.text != ""
@@ -268,7 +265,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 		return opts, warnings, err
 	}
 	if known := from.moonEndpoints(); len(known) > 0 && len(o.endpoints) == 0 {
-		opts.Endpoints, err = o.second.extend(e.network().Sockets, known, e.terminal())
+		opts.Endpoints, err = o.second.extend(e.network().Sockets, known, false)
 		return opts, datadir.EndpointWarnings(known), err
 	}
 	if opts.Endpoints, warnings, err = chooseEndpoints(o.endpoints, port); err != nil {
@@ -278,7 +275,7 @@ func (e *env) initOptions(o *initOptions, from *oldRoot) (datadir.Options, []str
 		}
 		return opts, nil, err
 	}
-	opts.Endpoints, err = o.second.extend(e.network().Sockets, opts.Endpoints, e.terminal())
+	opts.Endpoints, err = o.second.extend(e.network().Sockets, opts.Endpoints, false)
 	return opts, warnings, err
 }
 

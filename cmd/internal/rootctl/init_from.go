@@ -188,8 +188,7 @@ func (e *env) confirmedRestore(ctx context.Context, o *initOptions, given snapsh
 // planRestore reads and verifies the archive.
 func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, given snapshot.Secrets) (*restore.Archive, *restored, error) {
 	if o.from.endpoints == nil {
-		asks := e.terminal() && !o.from.yes
-		chosen, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, source.seenAs, &o.second, asks)
+		chosen, err := e.newMemberAddresses(&o.name, &o.from.address, o.endpoints, source.seenAs, &o.second, false)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -86,7 +86,7 @@ func newJoin(e *env) *cobra.Command {
 	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
 	f.StringVar(&o.address, "address", "", "host:port where other members reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
 	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for devices; may be repeated (default: from the network interfaces, or as the members see it)")
-	o.second.flag(f)
+	o.second.flag(f, "on a terminal, 443 if the other members reach it; otherwise none")
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
 	f.BoolVar(&o.force, "force", false, "join without testing the endpoints and the cluster ports")
@@ -179,7 +179,8 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 			r.Name = freeName(r.Name, plan)
 		}
 	}
-	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, !o.yes && e.terminal()); err != nil {
+	isProbed := !o.force && !o.yes && e.terminal()
+	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, isProbed); err != nil {
 		return nil, err
 	}
 	if r.Return && o.name == "" {

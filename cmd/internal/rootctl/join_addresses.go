@@ -16,7 +16,7 @@ import (
 
 // newMemberAddresses returns the endpoints of a new member. It fills in the name and the address if they are not given. seenAs is where
 // another machine has seen this one, and may be invalid.
-func (e *env) newMemberAddresses(name, address *string, given []string, seenAs netip.Addr, second *secondPort, interactive bool) (endpoints []netip.AddrPort, err error) {
+func (e *env) newMemberAddresses(name, address *string, given []string, seenAs netip.Addr, second *secondPort, isProbed bool) (endpoints []netip.AddrPort, err error) {
 	if *name, err = memberName(*name); err != nil {
 		return nil, err
 	}
@@ -29,7 +29,7 @@ func (e *env) newMemberAddresses(name, address *string, given []string, seenAs n
 	if err != nil {
 		return nil, err
 	}
-	if endpoints, err = second.extend(e.network().Sockets, endpoints, interactive); err != nil {
+	if endpoints, err = second.extend(e.network().Sockets, endpoints, isProbed); err != nil {
 		return nil, err
 	}
 	if *address == "" {

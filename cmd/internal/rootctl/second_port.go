@@ -19,26 +19,28 @@ const offeredPort = 443
 
 // secondPort is a UDP port for clients beside the first one. Some networks block 9993.
 //
-// On a terminal, init and join offer it by default. Scripts must request it, because the advice to open the firewall would go unread. A
-// blocked port in the planet delays new clients.
+// A closed port in the planet delays new clients, and is a critical problem. So the port is a default only for join on a terminal, where
+// the members probe it first. Nobody can probe it for init.
 type secondPort struct {
 	text    string // the flag
 	port    uint16 // 0: none
 	offered bool   // added by default, not by the flag
 }
 
-func (s *secondPort) flag(f *pflag.FlagSet) {
-	f.StringVar(&s.text, "second-port", "", "an additional UDP port for devices whose network blocks the first one, or \"none\" (default: 443 if it is free and the command runs on a terminal)")
+// flag adds --second-port. byDefault describes the default of the command.
+func (s *secondPort) flag(f *pflag.FlagSet, byDefault string) {
+	f.StringVar(&s.text, "second-port", "",
+		"an additional UDP port, such as 443, for devices whose network blocks the first one; open it in the firewall (default: "+byDefault+")")
 }
 
-// extend adds the port to endpoints. interactive is set if the output goes to a terminal.
-func (s *secondPort) extend(sockets join.Sockets, endpoints []netip.AddrPort, interactive bool) ([]netip.AddrPort, error) {
+// extend adds the port to endpoints. isProbed is set if the caller drops an offered port that the members do not reach.
+func (s *secondPort) extend(sockets join.Sockets, endpoints []netip.AddrPort, isProbed bool) ([]netip.AddrPort, error) {
 	switch s.text {
 	case "none":
 		return endpoints, nil
 	case "":
 		chosen := slices.ContainsFunc(endpoints, func(e netip.AddrPort) bool { return e.Port() != defaultPort })
-		if !interactive || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(sockets, endpoints, offeredPort) != nil {
+		if !isProbed || chosen || 2*len(endpoints) > vl1.MaxEndpoints || bindable(sockets, endpoints, offeredPort) != nil {
 			return endpoints, nil
 		}
 		s.port, s.offered = offeredPort, true
@@ -82,7 +84,7 @@ func (s *secondPort) without(endpoints []netip.AddrPort) []netip.AddrPort {
 	return slices.DeleteFunc(slices.Clone(endpoints), func(e netip.AddrPort) bool { return s.port != 0 && e.Port() == s.port })
 }
 
-// compared returns the endpoints that must match when init runs again. It omits an offered port, which may be in use by now.
+// compared returns the endpoints that must match when init runs again. It omits the port that earlier versions added by default.
 func (s *secondPort) compared(endpoints []netip.AddrPort) []netip.AddrPort {
 	return slices.DeleteFunc(slices.Clone(endpoints), func(e netip.AddrPort) bool {
 		return s.text == "" && e.Port() == offeredPort && slices.Contains(endpoints, netip.AddrPortFrom(e.Addr(), defaultPort))

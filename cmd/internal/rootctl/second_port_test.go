@@ -32,11 +32,11 @@ func TestSecondPort(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name, flag, endpoints string
-		person                bool
+		isProbed              bool
 		want                  string // endpoints, or a part of the error
 	}{
-		{"a script gets what it had", "", usual, false, usual},
-		{"a person is offered 443", "", usual, true, offered},
+		{"without a probe, none is offered", "", usual, false, usual},
+		{"with a probe, 443 is offered", "", usual, true, offered},
 		{"who has chosen a port is offered none", "", chosen, true, chosen},
 		{"refused", "none", usual, true, usual},
 		{"asked for", other, usual, false, usual + " 203.0.113.1:" + other},
@@ -49,7 +49,7 @@ func TestSecondPort(t *testing.T) {
 			endpoints = append(endpoints, netip.MustParseAddrPort(e))
 		}
 		s := secondPort{text: c.flag}
-		got, err := s.extend(join.SystemSockets(), slices.Clone(endpoints), c.person)
+		got, err := s.extend(join.SystemSockets(), slices.Clone(endpoints), c.isProbed)
 		text := strings.ReplaceAll(joinAddrs(got), ",", "")
 		if err != nil {
 			text = err.Error()
