@@ -90,7 +90,7 @@ func SettingKeys() []SettingKey {
 			func(s *Settings) *time.Duration { return &s.MemberLostAfter }, 3*time.Second, 0, time.Minute),
 		duration(1, "member_suspect_after", "silence after which a member is suspect (2s to 10m)",
 			func(s *Settings) *time.Duration { return &s.MemberSuspectAfter }, 10*time.Second, 2*time.Second, 10*time.Minute),
-		duration(1, "peer_expiry", "time after which a silent device is forgotten (1h to 87600h)",
+		duration(1, "peer_expiry", "time after which the root forgets a silent device; its networks keep it (1h to 87600h)",
 			func(s *Settings) *time.Duration { return &s.PeerExpiry }, 30*day, time.Hour, 3650*day),
 		onOff(1, "planet_auto", "publish a new planet when the members' endpoints change, if the leader has the signing key (on, off)",
 			func(s *Settings) *bool { return &s.PlanetAuto }),

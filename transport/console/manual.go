@@ -32,7 +32,7 @@ func manual() *page {
 	return &page{
 		path: "/manual", template: "manual.html", narrows: true,
 		show: func(q *request) (any, error) {
-			name := cmp.Or(q.FormValue("page"), "console.md")
+			name := docs.Current(cmp.Or(q.FormValue("page"), "console.md"))
 			markdown, err := fs.ReadFile(docs.Pages, name)
 			if err != nil {
 				return nil, &admin.Error{Status: http.StatusNotFound, Why: "the manual has no page " + name}

@@ -155,7 +155,7 @@ func TestManual(t *testing.T) {
 			t.Errorf("help %s.md: exit code %d\n%.300s%s", p.name, code, out, errs)
 		}
 	}
-	for former, name := range mergedPages {
+	for former, name := range map[string]string{"members": "servers", "relays": "ports", "why": "troubleshooting", "link": "transport"} {
 		_, want, _ := call(t, "help", name+".md")
 		if code, got, errs := call(t, "help", former+".md"); code != exitOK || got != want {
 			t.Errorf("help %s.md does not print the page %s: exit code %d, %s", former, name, code, errs)
@@ -171,7 +171,7 @@ func TestManual(t *testing.T) {
 	if code, _, errs := call(t, "man", dir); code != exitOK {
 		t.Fatal(errs)
 	}
-	for _, f := range []string{"man1/rootctl-member-drain.1", "man7/rootd-members.7"} {
+	for _, f := range []string{"man1/rootctl-member-drain.1", "man7/rootd-servers.7"} {
 		if b, err := os.ReadFile(filepath.Join(dir, f)); err != nil || !strings.Contains(string(b), ".SH") {
 			t.Errorf("%s: %v\n%.300s", f, err, b)
 		}

@@ -17,7 +17,7 @@ func openFleet(e *env, path string) (*rollout.Clients, error) {
 	}
 	f, err := rollout.Read(path)
 	if err != nil {
-		return nil, &userError{err: err, hint: "rootctl help second-cluster.md shows the format"}
+		return nil, &userError{err: err, hint: "rootctl help clusters-by-hand shows the format"}
 	}
 	c := &rollout.Clients{Fleet: f, Of: map[string][]*admin.Client{}, Prober: rollout.Prober{Client: e.network().Prober}, Timeout: e.timeout}
 	for _, o := range f.Clusters {

@@ -18,7 +18,8 @@ import (
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
-// documentedFleet is a fleet built with the commands in docs/second-cluster.md. Each machine is a directory and a loopback address.
+// documentedFleet is a fleet built with the commands in docs/internals/clusters-by-hand.md. Each machine is a directory and a loopback
+// address.
 type documentedFleet struct {
 	*testing.T
 	ctx   context.Context
@@ -29,16 +30,16 @@ type documentedFleet struct {
 	token map[string]string         // by cluster
 }
 
-// commands returns the commands in docs/second-cluster.md that follow the given comment.
+// commands returns the commands in docs/internals/clusters-by-hand.md that follow the given comment.
 func (w *documentedFleet) commands(after string) (lines []string) {
 	w.Helper()
-	b, err := os.ReadFile("../../../docs/second-cluster.md")
+	b, err := os.ReadFile("../../../docs/internals/clusters-by-hand.md")
 	if err != nil {
 		w.Fatal(err)
 	}
 	_, rest, found := strings.Cut(string(b), "\n# "+after)
 	if !found {
-		w.Fatalf("docs/second-cluster.md has no block %q", after)
+		w.Fatalf("docs/internals/clusters-by-hand.md has no block %q", after)
 	}
 	for i, line := range strings.Split(rest, "\n") {
 		if i == 0 {
@@ -50,7 +51,7 @@ func (w *documentedFleet) commands(after string) (lines []string) {
 		lines = append(lines, line)
 	}
 	if len(lines) == 0 {
-		w.Fatalf("docs/second-cluster.md has no commands after %q", after)
+		w.Fatalf("docs/internals/clusters-by-hand.md has no commands after %q", after)
 	}
 	return lines
 }
@@ -115,8 +116,9 @@ func (w *documentedFleet) refused(why string, args ...string) {
 	}
 }
 
-// TestDocumentedFleet builds the small fleet of docs/second-cluster.md with the commands on that page: three machines, each with a member of both
-// clusters. It then checks that disruptive commands on one cluster are refused while the other cluster cannot serve the clients.
+// TestDocumentedFleet builds the small fleet of docs/internals/clusters-by-hand.md with the commands on that page: three machines, each
+// with a member of both clusters. It then checks that disruptive commands on one cluster are refused while the other cluster cannot
+// serve the clients.
 func TestDocumentedFleet(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")

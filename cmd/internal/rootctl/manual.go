@@ -21,24 +21,11 @@ import (
 )
 
 type page struct {
-	name  string // "members"; rootctl help also takes "members.md", since some pages are named like a command
+	name  string // "planet"; rootctl help also takes "planet.md", since some pages are named like a command
 	title string
 	text  string
 
 	internal bool // for developers
-}
-
-// mergedPages maps the names of former pages to the pages that have their text. Messages of older members still name them.
-var mergedPages = map[string]string{
-	"access":        "security",
-	"clocks":        "troubleshooting",
-	"fleet":         "second-cluster",
-	"fleet-by-hand": "second-cluster",
-	"handoff":       "steering",
-	"link":          "transport",
-	"repair":        "disaster-recovery",
-	"versions":      "upgrades",
-	"web-server":    "portal",
 }
 
 // internalNames renames the pages on internals whose files have the name of a page for operators.
@@ -90,7 +77,7 @@ func newHelp(e *env) *cobra.Command {
 		Long: "help prints the help of a command, or a page of the manual that belongs to this version. \"topics\" lists the pages. " +
 			"If a command has the same name as a page, add .md to see the page. With other words, help lists the sections that have them.",
 		Args:    cobra.ArbitraryArgs,
-		Example: "  rootctl help member drain\n  rootctl help topics\n  rootctl help members | less\n  rootctl help keycloak",
+		Example: "  rootctl help server drain\n  rootctl help topics\n  rootctl help servers | less\n  rootctl help keycloak",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if c, rest, err := cmd.Root().Find(args); err == nil && len(rest) == 0 {
 				c.InitDefaultHelpFlag()
@@ -104,8 +91,8 @@ func newHelp(e *env) *cobra.Command {
 				listTopics(e, all)
 				return nil
 			}
-			name := strings.TrimSuffix(path.Base(args[0]), ".md")
-			name = cmp.Or(mergedPages[name], name)
+			file := docs.Current(strings.TrimSuffix(path.Base(args[0]), ".md") + ".md")
+			name := strings.TrimSuffix(path.Base(file), ".md")
 			for _, p := range all {
 				if len(args) == 1 && p.name == name {
 					return plainText(e.stdout, p.text)
@@ -181,7 +168,7 @@ func newMan(e *env) *cobra.Command {
 		Use:     "man DIR",
 		Short:   "Write manual pages for man(1)",
 		Long:    "man writes a page for each command (section 1) and for each page of the manual (section 7, rootd-PAGE) into a directory.",
-		Example: "  rootctl man /usr/local/share/man && man rootd-members",
+		Example: "  rootctl man /usr/local/share/man && man rootd-servers",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			commands, topics := filepath.Join(args[0], "man1"), filepath.Join(args[0], "man7")
 			for _, dir := range []string{commands, topics} {

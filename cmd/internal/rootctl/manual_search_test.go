@@ -25,12 +25,12 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 		"ACLs":            "policy",
 		"admin console":   "console",
 		"auth keys":       "invitations",
-		"DERP":            "relays",
+		"DERP":            "ports",
 		"ephemeral nodes": "invitations",
 		"exit nodes":      "gateways",
 		"key expiry":      "sign-in",
 		"MagicDNS":        "services",
-		"NAT traversal":   "relays",
+		"NAT traversal":   "ports",
 		"split DNS":       "services",
 		"subnet routers":  "gateways",
 		"tags":            "policy",
@@ -44,14 +44,14 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 		"Entra ID":                    "sign-in",
 		"firewalls":                   "ports",
 		"Grafana":                     "monitoring",
-		"high availability":           "members",
+		"high availability":           "servers",
 		"Keycloak":                    "sign-in",
 		"Kubernetes":                  "containers",
 		"masquerade":                  "gateways",
 		"multi-factor authentication": "sign-in",
 		"overlapping routes":          "gateways",
 		"public API":                  "admin-api",
-		"relayed connections":         "relays",
+		"relayed connections":         "ports",
 		"reverse proxy":               "portal",
 		"routing peers":               "gateways",
 		"session expiration":          "sign-in",
@@ -64,7 +64,7 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 		"device approval": "networks",
 		"OIDC":            "sign-in",
 		"point-in-time":   "disaster-recovery",
-		"symmetric NAT":   "relays",
+		"symmetric NAT":   "ports",
 		"uninstall":       "install",
 	} {
 		if page, heading := firstResult(t, words); page != want {
@@ -74,7 +74,9 @@ func TestHelpFindsTheWordsOfTheField(t *testing.T) {
 }
 
 func TestHelpSaysWhatRootdDoesNotDo(t *testing.T) {
-	for _, words := range []string{"Funnel", "MDM", "posture checks", "SCIM", "Taildrop", "Tailnet Lock", "Terraform provider"} {
+	for _, words := range []string{
+		"Funnel", "MDM", "posture checks", "SCIM", "Taildrop", "Tailnet Lock", "tailscale cert", "Terraform provider",
+	} {
 		if page, heading := firstResult(t, words); heading != "What rootd does not do" {
 			t.Errorf("help %s leads to %s (%s)", words, page, heading)
 		}

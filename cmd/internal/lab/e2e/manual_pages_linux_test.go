@@ -71,7 +71,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl sign-in provider", do: (*reader).startProvider, before: "echo secret >secret"},
 			{at: "sudo rootctl person shut-out", before: "rootctl sign-in network home --email ben@example.net"},
 		}},
-		{"docs/why.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
+		{"docs/troubleshooting.md", []step{{at: "sudo rootctl network why", not: "needs a device with a firewall: TestWhy types it"}}},
 		{"docs/gateways.md", []step{{
 			at: `sudo rootctl network set home --add-route`,
 			before: `rootctl network device authorize home 77aa00cc01 77aa00cc02
@@ -117,10 +117,14 @@ var scenarios = map[string]scenario{
 		{"docs/webhooks.md", []step{{at: "sudo rootctl webhook test", not: "needs a web server: TestWebhookCommands types it"}}},
 	}},
 	"planets": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
-		{"docs/planet.md", []step{
+		{"docs/planet.md#make-it", []step{
 			{at: "sudo rootctl init --endpoint", do: func(r *reader) { r.install("fra1", "tok1") }},
+		}},
+		{"docs/internals/clusters-by-hand.md#two-roots-in-one-planet", []step{
 			{at: "sudo rootctl init --identity a", before: wipe},
 			{at: "sudo rootctl init --identity b", on: "tok1", before: "scp root@203.0.113.1:/release/planet .; scp root@203.0.113.1:/release/planet.key .; mkdir b; scp root@203.0.113.1:/release/b/identity.secret b; chmod 600 b/* planet.key"},
+		}},
+		{"docs/planet.md", []step{
 			{at: "sudo rootctl init --identity /var/lib/zerotier-one", on: "fra1", before: wipe + `rootctl identity new --dir /var/lib/zerotier-one
 				rootctl planet make --root /var/lib/zerotier-one/identity.public=203.0.113.1:9993 --key current.c25519 --out /var/lib/zerotier-one/planet
 				printf '[Service]\nExecStart=sleep infinity\n[Install]\nWantedBy=multi-user.target' >/etc/systemd/system/zerotier-one.service; systemctl enable --now zerotier-one`},
@@ -139,23 +143,23 @@ var scenarios = map[string]scenario{
 			{at: "sudo zerotier-cli peers", until: "PLANET .* DIRECT"},
 			{at: "sudo rootctl planet export", on: "fra1"},
 		}},
-		{"docs/members.md", []step{
+		{"docs/servers.md", []step{
 			{at: "sudo rootctl token create", do: func(r *reader) { r.install("ams1", "nyc1", "lon1") }, keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 			{at: "sudo rootctl join", on: "ams1"},
-			{at: "sudo rootctl member list", on: "fra1", do: func(r *reader) { r.join("nyc1", "203.0.113.3:9993") }, until: "(?s)leader.* voter.* voter"},
+			{at: "sudo rootctl server list", on: "fra1", do: func(r *reader) { r.join("nyc1", "203.0.113.3:9993") }, until: "(?s)leader.* voter.* voter"},
 			{at: "sudo rootctl leader transfer", do: func(r *reader) { r.join("lon1", "203.0.113.4:9993") }},
-			{at: "sudo rootctl member demote", before: "until rootctl member list | grep 'lon1.* voter '; do sleep 0.2; done"},
+			{at: "sudo rootctl server demote", before: "until rootctl member list | grep 'lon1.* voter '; do sleep 0.2; done"},
 			{at: "sudo systemctl disable", on: "ams1"},
 			{at: "sudo rootctl token create", on: "fra1", keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"tok1", "tok1 --start"}},
-			{at: "sudo rootctl member remove", on: "fra1", before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done"},
-			{at: "sudo rootctl member readmit", before: "ssh root@203.0.113.4 'systemctl stop rootd; rm -r /var/lib/rootd/raft; systemctl start rootd'", until: "empty log"},
+			{at: "sudo rootctl server remove", on: "fra1", before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done"},
+			{at: "sudo rootctl server readmit", before: "ssh root@203.0.113.4 'systemctl stop rootd; rm -r /var/lib/rootd/raft; systemctl start rootd'", until: "empty log"},
 			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
-			{at: "sudo rootctl member show", on: "fra1", until: "203.0.113.9:9993"},
+			{at: "sudo rootctl server show", on: "fra1", until: "203.0.113.9:9993"},
 		}},
 		{"docs/disaster-recovery.md#a-state-that-differs", []step{
-			{at: "sudo rootctl member demote", replace: []string{"ams1", "lon1 --force"}},
-			{at: "sudo rootctl member auto", replace: []string{"ams1", "lon1"}},
+			{at: "sudo rootctl server demote", replace: []string{"ams1", "lon1 --force"}},
+			{at: "sudo rootctl server auto", replace: []string{"ams1", "lon1"}},
 		}},
 		{"docs/steering.md", []step{
 			{at: "sudo rootctl explain", do: func(r *reader) {
@@ -173,16 +177,15 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl api-token create", before: "rootctl network create home"},
 			{at: "npx", not: "TestGeneratedClient runs it"},
 		}},
-		{"docs/consistency.md", nil},
 		{"docs/security.md", []step{
-			{at: "sudo rootctl changes --what", replace: []string{"laptop", "home"}, keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
+			{at: "sudo rootctl audit-log --what", replace: []string{"laptop", "home"}, keep: `3f9a1c2e77b0=\b[0-9a-f]{12}\b`},
 			{at: "sudo rootctl ca rotate", replace: []string{"rotate", "rotate --force"}}, // the CA is new
 		}},
 		{"docs/install.md#uninstall", []step{
 			{at: "sudo apt purge", not: "TestUnit does it", before: "systemctl disable --now rootd"},
 		}},
 	}},
-	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/second-cluster.md#set-up-by-hand", []step{
+	"fleet": {machines: []string{"one", "two", "three"}, chapters: []chapter{{"docs/internals/clusters-by-hand.md", []step{
 		{at: "rootctl identity new", do: func(r *reader) { r.install("one", "two", "three") }},
 		{at: "rootctl token create", before: "until rootctl status --data-dir /srv/alice && rootctl status --data-dir /srv/bob; do sleep 0.2; done", keep: `ALICE-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 		{at: "rootctl token create", keep: `BOB-TOKEN=rootd-join-[0-9]+[.][\w-]+`},
@@ -197,7 +200,6 @@ var scenarios = map[string]scenario{
 		{at: "rootctl second-cluster planet prepare", not: planets},
 		{at: "rootctl planet sign", not: planets},
 		{at: "rootctl second-cluster planet publish", not: planets},
-	}}, {"docs/upgrades.md#with-an-inventory-file", []step{
 		// One cluster is enough.
 		{at: "rootctl upgrade --inventory clusters.toml --dry-run", before: `sed -i '/^\[\[cluster\]\]$/,$d' clusters.toml`},
 		{at: "rootctl upgrade --inventory", replace: []string{"--canary", "--to 0.4.0 --canary"}, answers: "upgrade"},
@@ -229,7 +231,6 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl backup status", until: "store"},
 			{at: "age-keygen", keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`},
 			{at: "sudo rootctl backup diff", before: "rootctl backup save /backup/monday.rootd --no-secrets"},
-			{at: "[backup]", not: "TestUnit uses it"},
 		}},
 		{"docs/internals/snapshot-format.md", []step{ // the archive from the store is sealed whole
 			{at: "tar xf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
@@ -260,7 +261,9 @@ var scenarios = map[string]scenario{
 				at: "sudo rootctl restore", on: "tok1", replace: []string{".key", ".key --yes", "/mnt/backup/alice", "203.0.113.2:9995"},
 				before: wipe + "scp root@203.0.113.1:/var/lib/rootd/recovery.key .; chmod 600 recovery.key; ssh root@203.0.113.1 systemctl stop rootd",
 			},
-			{at: "sudo rootctl changes", not: needsOldMember},
+		}},
+		{"docs/internals/backup-and-restore.md", []step{
+			{at: "sudo rootctl audit-log", not: needsOldMember},
 			{at: "sudo rootctl backup save", not: needsOldMember},
 			{at: "sudo rootctl recover --dry-run", not: needsOldMember},
 			{at: "sudo rootctl recover", not: needsOldMember},
@@ -270,10 +273,10 @@ var scenarios = map[string]scenario{
 
 const needsOldMember = "needs a member that a restore has superseded: TestDisasters rescues its changes"
 
-// thirdMachine repeats the setup on the third machine, which docs/second-cluster.md leaves to the reader. It also writes the script that restarts
-// a member.
+// thirdMachine repeats the setup on the third machine, which the page leaves to the reader. It also writes the script that restarts a
+// member.
 func (r *reader) thirdMachine() {
-	b, err := os.ReadFile("../../../../docs/second-cluster.md")
+	b, err := os.ReadFile("../../../../docs/internals/clusters-by-hand.md")
 	if err != nil {
 		r.Fatal(err)
 	}

@@ -24,7 +24,7 @@ const monitoring = "../../../../scripts/monitoring/"
 
 // Each alert has a test of its fault, and its link leads to a section of the manual.
 func TestAlertRules(t *testing.T) {
-	rules, tests, manual := read(t, monitoring+"alerts.yml"), read(t, monitoring+"alerts_test.yml"), read(t, "../../../../docs/monitoring.md")
+	rules, tests, manual := read(t, monitoring+"alerts.yml"), read(t, monitoring+"alerts_test.yml"), read(t, "../../../../docs/problems.md")
 	alerts := regexp.MustCompile(`(?m)- alert: (\w+)$`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) == 0 {
 		t.Fatal("alerts.yml has no alerts")
@@ -37,7 +37,7 @@ func TestAlertRules(t *testing.T) {
 		if !strings.Contains(tests, `alertname="`+name+`"`) {
 			t.Errorf("%s fires in no test", name)
 		}
-		if !strings.Contains(rules, "/docs/monitoring.md#"+strings.ToLower(name)+"\n") || !strings.Contains(manual, "\n### "+name+"\n") {
+		if !strings.Contains(rules, "/docs/problems.md#"+strings.ToLower(name)+"\n") || !strings.Contains(manual, "\n### "+name+"\n") {
 			t.Errorf("%s has no link to a section of its name", name)
 		}
 	}

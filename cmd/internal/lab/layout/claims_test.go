@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// claim is a statement in a table of docs/security.md: a cell, or a clause of it between semicolons.
+// claim is a statement in a table of docs/security.md or docs/internals/threats.md: a cell, or a clause of it between semicolons.
 type claim struct {
 	column, text string // without links and backticks
 	tests        string // that assert it, each as DIRECTORY.NAME
@@ -52,7 +52,7 @@ var claims = map[string][]claim{
 	},
 	"a login to the console": {
 		{can, "what its role allows", "console.TestRoles e2e.TestRolesAtThePages"},
-		{cannot, "become a member", "e2e.TestLoginGetsNoSecretOfTheRoot"},
+		{cannot, "join the cluster as a server", "e2e.TestLoginGetsNoSecretOfTheRoot"},
 	},
 	"the provider of sign-in": {
 		{can, "sign in as anybody, with the highest role that a group has", "e2e.TestRolesAtThePages admission.TestRightsOfSeveralGroups"},
@@ -60,25 +60,25 @@ var claims = map[string][]claim{
 	},
 	"whoever has the token of the front ends": {
 		{can, "change all networks, and let devices in", "e2e.TestFrontEnds e2e.TestFrontEndTokenIsOnlyForNetworks"},
-		{cannot, "change members or the planet", "e2e.TestFrontEndTokenIsOnlyForNetworks"},
+		{cannot, "change servers or the planet", "e2e.TestFrontEndTokenIsOnlyForNetworks"},
 	},
 	"an operator: the admin socket, or a certificate that is not read-only": {
 		{can, "change the cluster and its networks", "e2e.TestCluster e2e.TestNetwork e2e.TestWhatAnOperatorHasMade"},
 		{can, "create a join token, which yields the root's secrets", "e2e.TestWhatAnOperatorHasMade"},
-		{cannot, "run a program on a member", "rootctl.TestProgramsAreRefused program.TestOnlyTrustedFilesAreStored"},
+		{cannot, "run a program on a server", "rootctl.TestProgramsAreRefused program.TestOnlyTrustedFilesAreStored"},
 	},
 	"the second cluster": {
 		{can, "sign planets", "e2e.TestRightsOfTheSecondCluster"},
 		{can, "hold, withhold or delete its copy of the backups", "e2e.TestRightsOfTheSecondCluster"},
 		{can, "report its health", "e2e.TestRestoreFromTheSecondCluster"},
-		{can, "fill a member's disk but for 256 MiB", "backup.TestOtherClusterLeavesRoomForTheLog"},
+		{can, "fill a server's disk but for 256 MiB", "backup.TestOtherClusterLeavesRoomForTheLog"},
 		{cannot, "read the backups", "backup.TestOtherClusterCannotRead"},
 		{cannot, "change networks, access rules or settings", "e2e.TestRightsOfTheSecondCluster mux.TestDialMatrix"},
 	},
-	"a member, and whoever is root on its machine": {
+	"a server, and whoever is root on it": {
 		{can, "everything that the root can", "join.TestJoin e2e.TestCopyOfTheIdentity e2e.TestCopyOfThePlanetKey e2e.TestCopyOfTheCAKey"},
 		{
-			cannot, "run a program on another member, unless upgrade.key or recovery.key is on this machine",
+			cannot, "run a program on another server, unless upgrade.key or recovery.key is on this machine",
 			"rootctl.TestProgramsAreRefused program.TestOnlyTheRecoveryKeyOpensASpare program.TestLogCannotAddAnUpgradeKey",
 		},
 	},
@@ -95,15 +95,15 @@ var claims = map[string][]claim{
 		{remedy, "the new key can be kept offline", "e2e.TestCopyOfThePlanetKey"},
 	},
 	"ca.key": {
-		{gives, "make a certificate with which members accept a machine as one of them", "e2e.TestCopyOfTheCAKey"},
+		{gives, "make a certificate with which servers accept a machine as one of them", "e2e.TestCopyOfTheCAKey"},
 		{remedy, "rotate the CA", "e2e.TestCopyOfTheCAKey"},
 	},
 	"upgrade.key": {
 		{
-			gives, "with the rights of an operator, run any program as rootd and as root on all members that trust it",
+			gives, "with the rights of an operator, run any program as rootd and as root on all servers that trust it",
 			"rootctl.TestBadProgramsGoBack rootctl.TestRootctlActsAsTheVersionThatRuns",
 		},
-		{remedy, "rootctl upgrade trust --remove on each member", "rootctl.TestRemovedKeyIsNotFollowed"},
+		{remedy, "rootctl upgrade trust --remove on each server", "rootctl.TestRemovedKeyIsNotFollowed"},
 	},
 	"authtoken.secret": {
 		{gives, "change all networks, where frontends.listen is reachable", "e2e.TestFrontEnds netadmin.TestAccess"},
@@ -121,12 +121,12 @@ var claims = map[string][]claim{
 		{gives, "join once, or --uses times, until it expires", "fsm.TestTokens join.TestRefusals e2e.TestOneTokenForSeveralMachines"},
 		{remedy, "rootctl token revoke", "e2e.TestRevokedJoinToken"},
 	},
-	"a member's return token": {
+	"a server's return token": {
 		{
-			gives, "replace that member while it is down, from one of its endpoints",
+			gives, "replace that server while it is down, from one of its endpoints",
 			"enroll.TestWhoMayReturn cluster.TestReturnReplacesOnlyALostMember",
 		},
-		{remedy, "rootctl member remove", "enroll.TestWhoMayReturn"},
+		{remedy, "rootctl server remove", "enroll.TestWhoMayReturn"},
 	},
 	"an invitation": {
 		{gives, "let devices into its network, as often and as long as it says", "e2e.TestInvitations e2e.TestInvitationUsedByTooMany"},
@@ -194,7 +194,7 @@ var claims = map[string][]claim{
 	},
 
 	// Programs from the network
-	"an operator's certificate, or another member": {
+	"an operator's certificate, or another server": {
 		{can, "install a newer program that a trusted key has signed", "rootctl.TestProgramsAreRefused"},
 		{can, "go back to the former program", "rootctl.TestTurnsLoseNothing"},
 		{cannot, "install an unsigned or an older one", "rootctl.TestProgramsAreRefused program.TestOnlyTrustedFilesAreStored"},
@@ -219,7 +219,7 @@ var claims = map[string][]claim{
 		},
 	},
 	"upgrade.key, and one of the first two": {
-		{can, "run any program as rootd on all members that trust the key", "rootctl.TestBadProgramsGoBack rootctl.TestTurnsLoseNothing"},
+		{can, "run any program as rootd on all servers that trust the key", "rootctl.TestBadProgramsGoBack rootctl.TestTurnsLoseNothing"},
 		{can, "run it as root at the next sudo rootctl, if /etc/rootd has that key", "rootctl.TestRootctlFollowsTheUpgrade"},
 		{cannot, "leave the sandbox of the unit in any other way", "e2e.TestUnit"},
 	},
@@ -257,7 +257,7 @@ func statementsOf(document string) (all []string) {
 }
 
 func TestSecurityClaims(t *testing.T) {
-	const document = "docs/security.md"
+	const document = "docs/security.md or docs/internals/threats.md"
 	r, tests := load(), map[string]bool{}
 	for file, syntax := range r.code {
 		for _, d := range syntax.Decls {
@@ -267,8 +267,8 @@ func TestSecurityClaims(t *testing.T) {
 			}
 		}
 	}
-	model, _, _ := strings.Cut(r.documents[document], "\n## Ports and firewall\n") // the rest of the page is instructions
-	written, listed := statementsOf(model), map[string]bool{}
+	model, _, _ := strings.Cut(r.documents["docs/security.md"], "\n## Who may use the root\n") // the rest of the page is instructions
+	written, listed := statementsOf(model+r.documents["docs/internals/threats.md"]), map[string]bool{}
 	for row, all := range claims {
 		for _, c := range all {
 			s := statement(row, c.column, c.text)

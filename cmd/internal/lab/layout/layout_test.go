@@ -72,7 +72,7 @@ func (r *tree) calls(f func(file, of, name string, at token.Position, args []ast
 
 // TestLogKeys recognizes a logger by the method name and the arguments: a constant message, then pairs.
 func TestLogKeys(t *testing.T) {
-	const document = "docs/logging.md"
+	const document = "docs/internals/logging.md"
 	r, found := load(), 0
 	listed := map[string]bool{}
 	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z0-9_]+)`").FindAllStringSubmatch(r.documents[document], -1) {
