@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/monitoring.md says how to load them, and what to do about each.
+# Alert rules for Prometheus. docs/monitoring.md says how to load them, and docs/problems.md what to do about each.
 groups:
   - name: rootd
     rules:
@@ -8,7 +8,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdunreachable
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdunreachable
 
       - alert: RootdNotReady
         expr: rootd_ready == 0
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} runs, but does not serve devices"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnotready
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdnotready
 
       - alert: RootdNoLeader
         expr: max by (root) (rootd_log_has_leader) == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Root {{ $labels.root }} has no leader: nothing can be changed"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnoleader
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdnoleader
 
       - alert: RootdMemberDown
         expr: max by (root) (rootd_members{status="down"}) > 0
@@ -32,7 +32,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A member of root {{ $labels.root }} is down"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdmemberdown
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdmemberdown
 
       - alert: RootdEndpointUnreached
         expr: max by (root, member, address) (rootd_endpoint_unreached) == 1
@@ -40,7 +40,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Devices cannot reach member {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdendpointunreached
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdendpointunreached
 
       - alert: RootdLogHalted
         expr: rootd_log_halted == 1
@@ -48,7 +48,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has stopped applying the log"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdloghalted
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdloghalted
 
       - alert: RootdStateDiffers
         expr: rootd_state_hash_mismatch == 1
@@ -56,14 +56,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has another state than other voters"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdstatediffers
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdstatediffers
 
       - alert: RootdMemberRepaired
         expr: max by (root, member, cause) (rootd_member_repair) == 1
         labels: {severity: warning}
         annotations:
           summary: "member {{ $labels.member }} of root {{ $labels.root }} has needed a repair: {{ $labels.cause }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdmemberrepaired
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdmemberrepaired
 
       - alert: RootdDiskHangs
         expr: rootd_log_pending_write_seconds > 5
@@ -71,7 +71,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its log"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootddiskhangs
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootddiskhangs
 
       - alert: RootdCertificateExpires
         expr: rootd_certificate_expires_seconds - time() < 5 * 86400
@@ -79,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} is not being renewed"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdcertificateexpires
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdcertificateexpires
 
       - alert: RootdNoBackups
         expr: >-
@@ -89,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Root {{ $labels.root }} makes no backups"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnobackups
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdnobackups
 
       - alert: RootdBackupOverdue
         expr: max by (root) (rootd_backup_overdue) == 1
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The newest backup of root {{ $labels.root }} is too old"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupoverdue
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdbackupoverdue
 
       - alert: RootdBackupUnchecked
         expr: max by (root) (time() - rootd_backup_checked_timestamp_seconds{kind!="disk"}) > 1800
@@ -105,14 +105,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A backup of root {{ $labels.root }} has not passed its check for half an hour"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupunchecked
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdbackupunchecked
 
       - alert: RootdBackupSecondHistory
         expr: max by (root) (rootd_backup_second_histories) > 0
         labels: {severity: warning}
         annotations:
           summary: "A backup of root {{ $labels.root }} has a second history"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupsecondhistory
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdbackupsecondhistory
 
       - alert: RootdBackupBehind
         expr: max by (root) (rootd_backup_behind_seconds) > 300
@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Changes of root {{ $labels.root }} do not reach a backup"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdbackupbehind
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdbackupbehind
 
       - alert: RootdSecondClusterDown
         expr: max by (root) (rootd_partner) == 1 unless max by (root) (rootd_partner_up) == 1
@@ -128,7 +128,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The second cluster of root {{ $labels.root }} does not answer"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdsecondclusterdown
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdsecondclusterdown
 
       - alert: RootdSecondClusterUnwell
         expr: max by (root) (rootd_partner_problems * rootd_partner_up) > 0
@@ -136,7 +136,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The second cluster of root {{ $labels.root }} has a problem, or differs"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdsecondclusterunwell
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdsecondclusterunwell
 
       - alert: RootdUpgradeStopped
         expr: >-
@@ -146,7 +146,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An upgrade of root {{ $labels.root }} has stopped half way"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupgradestopped
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdupgradestopped
 
       - alert: RootdUpgradeFailed
         expr: >-
@@ -156,7 +156,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "An upgrade of root {{ $labels.root }} was taken back"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupgradefailed
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdupgradefailed
 
       - alert: RootdVersionsDiffer
         expr: count by (root) (count by (root, version) (rootd_build_info)) > 1
@@ -164,7 +164,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "Members of root {{ $labels.root }} run different versions"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdversionsdiffer
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdversionsdiffer
 
       - alert: RootdLeftDrained
         expr: rootd_draining == 1
@@ -172,7 +172,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} has been drained for six hours"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdleftdrained
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdleftdrained
 
       - alert: RootdLinkUsesTCP
         expr: rootd_link_tcp == 1
@@ -180,7 +180,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "UDP from {{ $labels.instance }} to {{ $labels.member }} is blocked"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdlinkusestcp
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdlinkusestcp
 
       - alert: RootdPacketsDropped
         expr: >-
@@ -189,7 +189,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} loses more than 1 % of the packets that arrive"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpacketsdropped
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdpacketsdropped
 
       - alert: RootdNewDevicesWait
         expr: rate(rootd_newcomer_dropped_packets_total[5m]) + rate(rootd_rekey_dropped_packets_total[5m]) > 0
@@ -197,7 +197,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot check devices as fast as they arrive"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdnewdeviceswait
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdnewdeviceswait
 
       - alert: RootdPoolExhausted
         expr: max by (root) (increase(rootd_network_log_total{what="exhausted"}[1h])) > 0
@@ -205,7 +205,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Devices of root {{ $labels.root }} get no IP address"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpoolexhausted
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdpoolexhausted
 
       - alert: RootdServiceTargetOut
         expr: rootd_network_service_targets{state="out"} > 0
@@ -213,7 +213,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A target of a service does not answer {{ $labels.instance }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdservicetargetout
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdservicetargetout
 
       - alert: RootdUpstreamSilent
         expr: max by (root) (rootd_upstream_roots{state="silent"}) > 0 unless max by (root) (rootd_upstream_roots{state="answers"}) > 0
@@ -221,7 +221,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No foreign root answers root {{ $labels.root }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamsilent
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdupstreamsilent
 
       - alert: RootdUpstreamCollision
         expr: max by (root) (rootd_upstream_roots{state="collision"}) > 0
@@ -229,7 +229,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A foreign root knows an address of root {{ $labels.root }} with another key"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdupstreamcollision
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdupstreamcollision
 
       - alert: RootdPortalCertificateExpires
         expr: rootd_certificates_expiring > 0
@@ -237,7 +237,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of the portal of {{ $labels.instance }} is about to expire"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdportalcertificateexpires
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdportalcertificateexpires
 
       - alert: RootdGatewayDown
         expr: max by (root) (rootd_network_gateways{state="down"}) > 0
@@ -245,7 +245,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Gateways of root {{ $labels.root }} are down: {{ $value }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdgatewaydown
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdgatewaydown
 
       - alert: RootdPagesUnreached
         expr: rootd_pages_unreached > 0
@@ -253,7 +253,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Devices cannot reach the portal of {{ $labels.instance }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdpagesunreached
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdpagesunreached
 
       # All problems that have no alert above, also those of later versions.
       - alert: RootdProblem
@@ -267,4 +267,4 @@ groups:
         for: 15m
         annotations:
           summary: "Root {{ $labels.root }} has the problem {{ $labels.code }}"
-          runbook_url: https://github.com/rootd/rootd/blob/main/docs/monitoring.md#rootdproblem
+          runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdproblem

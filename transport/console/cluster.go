@@ -33,7 +33,7 @@ type membersData struct {
 func memberList() *page {
 	return &page{
 		path: "/members", template: "members.html", title: "Members", tab: clusterTab, every: 2 * time.Second, show: showMembers,
-		manual: "members.md",
+		manual: "servers.md",
 		do:     map[string]action{"revoke": {everything, revokeJoinToken}},
 	}
 }

@@ -19,7 +19,7 @@ type whyData struct {
 func networkWhy() *page {
 	return &page{
 		path: "/networks/{id}/why", template: "why.html", tab: "/networks", show: showWhy,
-		manual: "why.md",
+		manual: "troubleshooting.md#devices-do-not-reach-each-other",
 	}
 }
 

@@ -10,7 +10,7 @@ var (
 	FrontEndsExposed = declare(Kind{
 		Code: "front-ends-exposed", Severity: Warning, Title: "The API for front ends is not encrypted",
 		Fix:  "Keep it in a network that you trust, or set frontends.listen to loopback.",
-		Page: "frontends.md#point-a-front-end-at-a-member", Local: true, WithoutState: true, Fields: StatusWarnings,
+		Page: "frontends.md#point-a-front-end-at-a-server", Local: true, WithoutState: true, Fields: StatusWarnings,
 	})
 	PortClash = declare(Kind{
 		Code: "port-clash", Severity: Warning, Title: "Two listeners need the same TCP port",
@@ -25,12 +25,12 @@ var (
 	EndpointUnsuitable = declare(Kind{
 		Code: "endpoint-unsuitable", Severity: Warning, Title: "An endpoint has an unsuitable address",
 		Fix:  "Set endpoints to an address that the machine keeps.",
-		Page: "addresses.md#several-addresses", Local: true, WithoutState: true, Fields: StatusWarnings,
+		Page: "ports.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusWarnings,
 	})
 	ExpressFailing = declare(Kind{
 		Code: "express-failing", Severity: Warning, Title: "Relays do not use the network driver",
 		Fix:  "Remove the cause, or set relay.express = \"off\".",
-		Page: "relays.md#in-the-network-driver", Local: true, WithoutState: true, Fields: StatusWarnings,
+		Page: "ports.md#in-the-network-driver", Local: true, WithoutState: true, Fields: StatusWarnings,
 	})
 	RestoreSettingsLeft = declare(Kind{
 		Code: "restore-settings-left", Severity: Warning, Title: "Settings or keys of a restore are still here",

@@ -5,17 +5,17 @@ var (
 	EndpointUnreached = declare(Kind{
 		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a member",
 		Fix:  "Open the UDP port in the firewalls of the machine and of its provider.",
-		Page: "members.md#a-member-that-devices-cannot-reach", Group: "unreached",
+		Page: "servers.md#a-server-that-devices-cannot-reach", Group: "unreached",
 	})
 	EndpointFiltered = declare(Kind{
 		Code: "endpoint-filtered", Severity: Warning, Title: "An endpoint answers only known devices",
 		Fix:  "Open the UDP port to all addresses.",
-		Page: "members.md#a-member-that-devices-cannot-reach",
+		Page: "servers.md#a-server-that-devices-cannot-reach",
 	})
 	EndpointDeserted = declare(Kind{
 		Code: "endpoint-deserted", Severity: Warning, Title: "All devices at an endpoint fell silent",
 		Fix:  "If the devices are online, open the UDP port in the firewall.",
-		Page: "members.md#a-member-that-devices-cannot-reach", Local: true,
+		Page: "servers.md#a-server-that-devices-cannot-reach", Local: true,
 	})
 	EndpointDropped = declare(Kind{
 		Code: "endpoint-dropped", Severity: Warning, Title: "A dropped endpoint still has devices",
@@ -25,17 +25,17 @@ var (
 	EndpointUnserved = declare(Kind{
 		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this member",
 		Fix:  "Correct listen or cluster.listen, and restart rootd.",
-		Page: "addresses.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	AddressLost = declare(Kind{
 		Code: "address-lost", Severity: Warning, Title: "This machine has lost the address of an endpoint",
 		Fix:  "Restore the address, or set endpoints and publish the planet.",
-		Page: "addresses.md#when-the-address-changes", Local: true, Fields: StatusProblems,
+		Page: "ports.md#when-the-address-changes", Local: true, Fields: StatusProblems,
 	})
 	ListenAddressMissing = declare(Kind{
 		Code: "listen-address-missing", Severity: Warning, Title: "No interface has a listen address",
 		Fix:  "Add the address to an interface, or listen on 0.0.0.0.",
-		Page: "addresses.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	CannotRelay = declare(Kind{
 		Code: "cannot-relay", Severity: Warning, Title: "This member cannot relay to all devices",

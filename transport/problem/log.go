@@ -10,12 +10,12 @@ var (
 	LogUnwritable = declare(Kind{
 		Code: "log-unwritable", Severity: Critical, Title: "The log cannot be written",
 		Fix:  "Free some space, or repair the disk. The member needs no restart.",
-		Page: "monitoring.md#rootddiskhangs", Local: true, WithoutState: true, EndangersLog: true, Fields: StatusProblems,
+		Page: "problems.md#rootddiskhangs", Local: true, WithoutState: true, EndangersLog: true, Fields: StatusProblems,
 	})
 	DiskLow = declare(Kind{
 		Code: "disk-low", Severity: Warning, Title: "Little disk space is left",
 		Fix:  "Free some space. When the disk is full, the member serves devices but takes no changes.",
-		Page: "monitoring.md#rootddiskhangs", Group: "disk",
+		Page: "problems.md#rootddiskhangs", Group: "disk",
 	})
 	StateDiffers = declare(Kind{
 		Code: "state-differs", Severity: Critical, Title: "Members have different states",
@@ -25,19 +25,19 @@ var (
 	CatchingUp = declare(Kind{
 		Code: "catching-up", Severity: Critical, Title: "This member has no state yet",
 		Fix:  "Wait. If it does not end, check that the other members run and have a leader.",
-		Page: "members.md#add-a-member", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "servers.md#add-a-server", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOfSame: []*Kind{MemberRepairing, MemberLogLost},
 	})
 	LogOutdated = declare(Kind{
 		Code: "log-outdated", Severity: Critical, Title: "The log lacks confirmed entries",
 		Fix:  "Readmit this member, so that it takes the log of the others.",
-		Page: "members.md#a-copy-of-a-members-machine", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "servers.md#a-copy-of-a-servers-machine", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOfSame: []*Kind{DataDirectoryOld},
 	})
 	Fenced = declare(Kind{
 		Code: "fenced", Severity: Critical, Title: "The cluster counts this member as down",
 		Fix:  "Check its connection to the other members. If it was removed, join it again with an empty data directory.",
-		Page: "members.md#replace-a-dead-member", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "servers.md#replace-a-dead-server", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOf: []*Kind{StateDiffers, DataDirectoryCopied},
 	})
 	NoLeader = declare(Kind{
@@ -49,7 +49,7 @@ var (
 	StartUnconfirmed = declare(Kind{
 		Code: "start-unconfirmed", Severity: Critical, Title: "The start of this member is not confirmed",
 		Fix:  "Wait a few seconds. If it does not end, run rootctl status on the leader.",
-		Page: "members.md#who-votes-and-who-leads", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "servers.md#who-votes-and-who-leads", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	RecordUnreadable = declare(Kind{
 		Code: "record-unreadable", Severity: Warning, Title: "A stored setting cannot be read",
@@ -63,27 +63,27 @@ var (
 	MemberRepairing = declare(Kind{
 		Code: "member-repairing", Severity: Critical, Title: "A member is repairing itself",
 		Fix:  "Keep the other members running until it has taken their state.",
-		Page: "disaster-recovery.md#a-member-repairs-itself", WithoutState: true,
+		Page: "disaster-recovery.md#a-server-repairs-itself", WithoutState: true,
 	})
 	MemberRepaired = declare(Kind{
 		Code: "member-repaired", Severity: Warning, Title: "A member has repaired itself",
 		Fix:  "Check its disk, or report the bug. Then remove the folder with the old files.",
-		Page: "disaster-recovery.md#a-member-repairs-itself",
+		Page: "disaster-recovery.md#a-server-repairs-itself",
 	})
 	MemberLogLost = declare(Kind{
 		Code: "member-log-lost", Severity: Critical, Title: "A member has lost its log",
 		Fix:  "Let it start with an empty log: rootctl member readmit NAME.",
-		Page: "members.md#a-member-that-has-lost-its-log", Group: "log-gone",
+		Page: "servers.md#a-server-that-has-lost-its-log", Group: "log-gone",
 		PartOfSame: []*Kind{MemberRepairing},
 	})
 	DataDirectoryCopied = declare(Kind{
 		Code: "data-directory-copied", Severity: Critical, Title: "Two machines run as one member",
 		Fix:  "Stop rootd on one of them.",
-		Page: "members.md#a-copy-of-a-members-machine", WithoutState: true, EndangersLog: true, Fields: StatusProblems,
+		Page: "servers.md#a-copy-of-a-servers-machine", WithoutState: true, EndangersLog: true, Fields: StatusProblems,
 	})
 	DataDirectoryOld = declare(Kind{
 		Code: "data-directory-old", Severity: Critical, Title: "A member runs with an old copy of its data",
 		Fix:  "Readmit it, so that it takes the log of the others.",
-		Page: "members.md#a-copy-of-a-members-machine", WithoutState: true, EndangersLog: true, Fields: StatusProblems,
+		Page: "servers.md#a-copy-of-a-servers-machine", WithoutState: true, EndangersLog: true, Fields: StatusProblems,
 	})
 )

@@ -5,7 +5,7 @@ var (
 	MemberDown = declare(Kind{
 		Code: "member-down", Severity: Critical, Title: "A member is down",
 		Fix:  "Run sudo systemctl start rootd on it. Remove it only if it will not come back.",
-		Page: "members.md#replace-a-dead-member", Event: EventMemberDown, Group: "down",
+		Page: "servers.md#replace-a-dead-server", Event: EventMemberDown, Group: "down",
 		PartOf:     []*Kind{NoLeader},
 		PartOfSame: []*Kind{MemberRepairing, MemberLogLost, DataDirectoryOld},
 	})
@@ -19,23 +19,23 @@ var (
 	MemberUnstarted = declare(Kind{
 		Code: "member-unstarted", Severity: Warning, Title: "A member was never started",
 		Fix:  "Run sudo systemctl start rootd on it, or remove it.",
-		Page: "members.md#add-a-member", Group: "unstarted",
+		Page: "servers.md#add-a-server", Group: "unstarted",
 	})
 	MemberDrained = declare(Kind{
 		Code: "member-drained", Severity: Warning, Title: "A member is drained",
 		Fix:  "When its maintenance is over, run rootctl member undrain NAME.",
-		Page: "members.md#stop-or-drain-a-member", Group: "drained",
+		Page: "servers.md#stop-or-drain-a-server", Group: "drained",
 	})
 	TwoVoters = declare(Kind{
 		Code: "two-voters", Severity: Warning, Title: "Only two members vote",
 		Fix:    "Add a third voter.",
-		Page:   "members.md#who-votes-and-who-leads",
+		Page:   "servers.md#who-votes-and-who-leads",
 		PartOf: []*Kind{NoLeader},
 	})
 	NameTaken = declare(Kind{
 		Code: "name-taken", Severity: Warning, Title: "The configured name is not in use",
 		Fix:  "Choose a name that no other member has, and restart rootd.",
-		Page: "members.md#give-a-member-a-new-address-or-name", Local: true, Fields: StatusProblems,
+		Page: "servers.md#give-a-server-a-new-address-or-name", Local: true, Fields: StatusProblems,
 	})
 	ReturnFileUnwritable = declare(Kind{
 		Code: "return-file-unwritable", Severity: Warning, Title: "This member could not return after a loss",
@@ -54,7 +54,7 @@ var (
 	MembersNotFound = declare(Kind{
 		Code: "members-not-found", Severity: Warning, Title: "Other members do not answer",
 		Fix:  "Start them. If they have new addresses, set cluster.peers.",
-		Page: "members.md#give-a-member-a-new-address-or-name", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "servers.md#give-a-server-a-new-address-or-name", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOf: []*Kind{NoLeader, CatchingUp},
 	})
 	LinkBlocked = declare(Kind{
@@ -71,7 +71,7 @@ var (
 	MemberCertificate = declare(Kind{
 		Code: "member-certificate", Severity: Warning, Title: "This member's certificate is not renewed",
 		Fix:  "Start a member that has the key of the CA, or copy that key to this member.",
-		Page: "security.md#certificates-of-members", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "security.md#certificates-of-servers", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	ClockWrong = declare(Kind{
 		Code: "clock-wrong", Severity: Warning, Title: "The clock of a member is wrong",

@@ -35,7 +35,7 @@ var (
 	PolicyOutdated = declare(Kind{
 		Code: "policy-outdated", Severity: Warning, Title: "A stored policy may allow more than it says",
 		Fix:  "Correct the line, and save the policy again with rootctl network rules set.",
-		Page: "upgrades.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
+		Page: "internals/earlier-builds.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
 	})
 	IdentityCloned = declare(Kind{
 		Code: "identity-cloned", Severity: Warning, Title: "Two machines use one identity",
@@ -70,7 +70,7 @@ var (
 	GatewayOutdated = declare(Kind{
 		Code: "gateway-outdated", Severity: Info, Title: "A gateway lacks a part of the setup",
 		Fix:  "Run the install command of a new gateway invitation on it.",
-		Page: "gateways.md#older-gateways", Fields: StatusNotices | MembersNotices,
+		Page: "internals/gateway-routes.md#older-gateways", Fields: StatusNotices | MembersNotices,
 	})
 	ServiceTargetDown = declare(Kind{
 		Code: "service-target-down", Severity: Warning, Title: "The target of a service does not answer",

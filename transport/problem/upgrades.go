@@ -5,12 +5,12 @@ var (
 	UpgradeRunning = declare(Kind{
 		Code: "upgrade-running", Severity: Info, Title: "An upgrade or a restart is under way",
 		Fix:  "Wait. rootctl upgrade status shows the progress.",
-		Page: "upgrades.md#a-turn", Fields: StatusNotices | MembersNotices,
+		Page: "upgrades.md#what-happens-on-each-server", Fields: StatusNotices | MembersNotices,
 	})
 	UpgradeUnattended = declare(Kind{
 		Code: "upgrade-unattended", Severity: Warning, Title: "An upgrade by rootctl has not ended",
 		Fix:  "If that rootctl no longer runs, repeat the command with --resume or --abandon.",
-		Page: "upgrades.md#with-an-inventory-file", Fields: StatusNotices | MembersNotices,
+		Page: "internals/clusters-by-hand.md#upgrade-with-an-inventory-file", Fields: StatusNotices | MembersNotices,
 	})
 	UpgradeFailed = declare(Kind{
 		Code: "upgrade-failed", Severity: Warning, Title: "An upgrade or a restart has failed",
@@ -46,7 +46,7 @@ var (
 	UpgradeCatchUpFailing = declare(Kind{
 		Code: "upgrade-catch-up-failing", Severity: Warning, Title: "A member cannot take the cluster's version",
 		Fix:  "Remove the cause, or install that version on the member.",
-		Page: "upgrades.md#members-that-join-later", Fields: StatusNotices | MembersNotices,
+		Page: "upgrades.md#servers-that-join-later", Fields: StatusNotices | MembersNotices,
 	})
 	UpgradeKeyLost = declare(Kind{
 		Code: "upgrade-key-lost", Severity: Warning, Title: "The key that signs upgrades may be lost",
