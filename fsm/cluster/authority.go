@@ -119,11 +119,11 @@ func (a *Authority) handleCalls() {
 func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte) (renewal, error) {
 	ca, now := a.signer(), a.now()
 	if ca == nil {
-		return renewal{}, &rpc.Error{Code: "no_authority", Text: "this member does not keep the CA's key"}
+		return renewal{}, &rpc.Error{Code: "no_authority", Text: "this server does not keep the CA's key"}
 	}
 	if now.After(from.NotAfter) {
 		if m, ok := a.view.State().Member(table.MemberID(from.ID)); !ok || m.KeyHash != from.KeyHash {
-			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and its owner is not a member according to this log"}
+			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and its owner is not a server according to this log"}
 		}
 		a.logger.Info("expired certificate renewed", "member", from.ID, "name", from.Name, "expired", from.NotAfter)
 	}
@@ -162,7 +162,7 @@ func (a *Authority) renew(ctx context.Context, request []byte) ([]byte, *pki.Bun
 		stop := startCaller(ctx, caller)
 		defer stop()
 	}
-	errs := []error{errors.New("no other member")}
+	errs := []error{errors.New("no other server")}
 	for _, m := range a.view.State().Members {
 		if m.ID == a.id {
 			continue
@@ -300,7 +300,7 @@ func (a *Authority) step(ctx context.Context, from pki.MemberID, r *caRequest) e
 		}
 	case caForget:
 		if k.Credential.Self().CA != next {
-			return errors.New("it has not signed this member's certificate yet")
+			return errors.New("it has not signed this server's certificate yet")
 		}
 		k.Bundle = bundle
 	default:
@@ -399,7 +399,7 @@ func (a *Authority) askAll(ctx context.Context, members []fsm.Member, r *caReque
 				}
 			}
 			if errs[i] != nil {
-				reports[i], errs[i] = nil, fmt.Errorf("member %s: %w", members[i].Name, errs[i])
+				reports[i], errs[i] = nil, fmt.Errorf("server %s: %w", members[i].Name, errs[i])
 			}
 		})
 	}
@@ -488,7 +488,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 	}
 	v := a.survey(ctx)
 	if err := errors.Join(v.errs...); err != nil {
-		return nil, admin.Refuse(whatRotate, fmt.Sprintf("not all members answer: %v", err), "start these members, or remove them (rootctl member remove): a member that misses a step must join again")
+		return nil, admin.Refuse(whatRotate, fmt.Sprintf("not all servers answer: %v", err), "start these servers, or remove them (rootctl server remove): a server that misses a step must join again")
 	}
 	next := v.next()
 	r := &caRequest{Step: v.step(next), Next: next}
@@ -500,7 +500,7 @@ func (a *Authority) RotateCA(ctx context.Context, o admin.RotateOptions) (*admin
 			return nil, err
 		}
 	} else if ca := a.nextAuthority(); r.Step != caForget && (ca == nil || ca.Fingerprint().String() != next) {
-		return nil, admin.Refuse(whatRotate, "this member does not have the key of the new CA, "+next, "run it on the member where the rotation began: rootctl ca status shows which ones sign with it")
+		return nil, admin.Refuse(whatRotate, "this server does not have the key of the new CA, "+next, "run it on the server where the rotation began: rootctl ca status shows which ones sign with it")
 	}
 	if err := a.addBundle(v, r, a.nextAuthority()); err != nil {
 		return nil, err
@@ -537,7 +537,7 @@ func (a *Authority) begin(r *caRequest, force bool) error {
 }
 
 func noCAKey(what string) error {
-	return admin.Refuse(what, "this member does not keep the CA's key", "run it on a member that does (ca.key in its data directory)")
+	return admin.Refuse(what, "this server does not keep the CA's key", "run it on a server that does (ca.key in its data directory)")
 }
 
 // nextAuthority returns the CA whose key this member keeps for a rotation, nil if there is none.

@@ -113,7 +113,7 @@ func (c Call[Q, A]) askWith(ctx context.Context, calls *Calls, caller *rpc.Calle
 		return answer, err
 	}
 	if err := decode(b, &answer); err != nil {
-		return answer, fmt.Errorf("answer of member %v to %s: %w", at.ID, c, err)
+		return answer, fmt.Errorf("answer of server %v to %s: %w", at.ID, c, err)
 	}
 	return answer, nil
 }
@@ -164,7 +164,7 @@ type Calls struct {
 }
 
 // errAlone is returned for calls of a root that has no cluster port.
-var errAlone = errors.New("this member has no cluster port (cluster.listen is off)")
+var errAlone = errors.New("this server has no cluster port (cluster.listen is off)")
 
 func (c *Calls) target(id table.MemberID) (rpc.Target, error) {
 	if c == nil {
@@ -172,7 +172,7 @@ func (c *Calls) target(id table.MemberID) (rpc.Target, error) {
 	}
 	at, ok := c.presence.addressOf(c.view.State(), id)
 	if !ok {
-		return rpc.Target{}, fmt.Errorf("call member %d: its address is not known", id)
+		return rpc.Target{}, fmt.Errorf("call server %d: its address is not known", id)
 	}
 	return rpc.Target{ID: pki.MemberID(id), Address: at}, nil
 }

@@ -128,7 +128,7 @@ func (c *Capacity) origin(s *fsm.State, key string) string {
 	if s.Settings.ExplicitValue(key) != "" || smallest.bytes == 0 || s.Feature() < fsm.CapacityLevel {
 		return "the setting " + key
 	}
-	return fmt.Sprintf("the default of %s for the %d MiB of member %s", key, smallest.bytes>>20, s.MemberName(smallest.id))
+	return fmt.Sprintf("the default of %s for the %d MiB of server %s", key, smallest.bytes>>20, s.MemberName(smallest.id))
 }
 
 // listProblems returns the limits that are reached.

@@ -91,7 +91,7 @@ func (l *Log) Confirm(ctx context.Context, what string) error {
 	defer cancel()
 	for l.syncForRequest(ctx) != nil {
 		if why := l.view.State().Halted; why != "" {
-			return admin.Refuse(what, fmt.Sprintf("%v: %s", fsm.ErrHalted, why), "use another member")
+			return admin.Refuse(what, fmt.Sprintf("%v: %s", fsm.ErrHalted, why), "use another server")
 		}
 		if !wait.For(ctx, confirmEvery) {
 			return l.explainNoQuorum(what)

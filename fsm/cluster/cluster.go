@@ -144,7 +144,7 @@ type Cluster struct {
 func (c *Cluster) DataDir() string { return c.o.Dir.Path }
 
 // newerHint is for a binary that is older than what is in the log.
-const newerHint = "install the version of the other members: an older version cannot serve a cluster that uses a newer feature level"
+const newerHint = "install the version of the other servers: an older version cannot serve a cluster that uses a newer feature level"
 
 // Open connects this member with the others and opens its log. If the log is gone or damaged, it waits until the others readmit the member.
 // ctx limits only the start. Call [Cluster.Close] at the end.
@@ -253,7 +253,7 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 		Self: uint16(c.self.id), Name: c.self.name, Conns: o.Ports.sockets(), Logger: c.self.logger,
 		Exchange: func(ctx context.Context, member uint16, offer []byte) ([]byte, error) {
 			if c.Presence.flag(&c.Presence.yields) {
-				return nil, errors.New("another machine runs as this member")
+				return nil, errors.New("another machine runs as this server")
 			}
 			return callLink.Ask(ctx, c.Calls, table.MemberID(member), offer)
 		},
@@ -534,7 +534,7 @@ var _ admin.Importer = (*Cluster)(nil)
 func (c *Cluster) ImportPeers(ctx context.Context, ids []vl1.Identity) (*admin.Imported, error) {
 	epoch := c.Epoch()
 	if epoch == 0 {
-		return nil, fmt.Errorf("%w: this member is not up yet", admin.ErrUnavailable)
+		return nil, fmt.Errorf("%w: this server is not up yet", admin.ErrUnavailable)
 	}
 	st := c.View().State()
 	var r admin.Imported

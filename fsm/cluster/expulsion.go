@@ -33,7 +33,7 @@ const (
 )
 
 // removedHint is how a removed member comes back.
-const removedHint = "this member cannot rejoin: to bring the machine back, empty the data directory and join with a new token (on a member: rootctl token create)"
+const removedHint = "this server cannot rejoin: to bring the machine back, empty the data directory and join with a new token (on a server: rootctl token create)"
 
 // expulsion records why this member must leave the cluster. Any goroutine may use it.
 type expulsion struct {
@@ -92,7 +92,7 @@ func (e *expulsion) checkRefusal(err error) {
 // superseded records that another member belongs to a newer epoch of the cluster.
 func (e *expulsion) superseded(p pki.Peer) {
 	own := e.keychain.Load().Credential.Self().Epoch
-	e.note(fmt.Errorf("%w: this member belongs to epoch %v of the cluster; %v belongs to epoch %v, in which this one is not a member", datadir.ErrSuperseded, own, p, p.Epoch))
+	e.note(fmt.Errorf("%w: this server belongs to epoch %v of the cluster; %v belongs to epoch %v, in which this one is not a server", datadir.ErrSuperseded, own, p, p.Epoch))
 }
 
 func (e *expulsion) run(ctx context.Context) error {

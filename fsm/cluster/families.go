@@ -144,7 +144,7 @@ func checkFamilies(s *fsm.State, r *join.Request) (problems []*join.Refusal) {
 		}
 		problems = append(problems, &join.Refusal{
 			Code: join.CodeUnreachable, Forceable: true,
-			Why: fmt.Sprintf("member %s has only %v, and this machine only %v: they cannot connect to each other", m.Name, has, joining),
+			Why: fmt.Sprintf("server %s has only %v, and this machine only %v: they cannot connect to each other", m.Name, has, joining),
 			Fix: fmt.Sprintf("add an %v address to the endpoints of %s, or an %v address to this machine; "+
 				"if both machines have routes in both families, --force overrides this", joining, m.Name, has),
 		})

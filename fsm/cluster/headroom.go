@@ -72,6 +72,6 @@ func (c *Capacity) listHeadroomProblems(s *fsm.State) []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{problem.NoHeadroom.Newf("",
-		"the other members could not carry the devices of %s if it failed: it uses %.1f cores, and they have %.1f to spare: "+
-			"add a member, or give them more cores", s.MemberName(h.busiest), h.needed, h.spare)}
+		"the other servers could not carry the devices of %s if it failed: it uses %.1f cores, and they have %.1f to spare: "+
+			"add a server, or give them more cores", s.MemberName(h.busiest), h.needed, h.spare)}
 }

@@ -75,7 +75,7 @@ func (i *Incarnation) Behind() bool { return i.behind.Load() }
 // CaughtUp returns an error while this member's log is incomplete, so that the caller asks another member.
 func (i *Incarnation) CaughtUp(what string) error {
 	if i.behind.Load() {
-		return fmt.Errorf("%s: %w: this member began without a log, and has not caught up yet", what, admin.ErrUnavailable)
+		return fmt.Errorf("%s: %w: this server began without a log, and has not caught up yet", what, admin.ErrUnavailable)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func (i *Incarnation) Endpoints() []netip.AddrPort {
 func (i *Incarnation) SetEndpoints(ctx context.Context, endpoints []netip.AddrPort) (changed bool, err error) {
 	before := i.Endpoints()
 	if i.leaving.Load() || i.fenced.Load() {
-		return false, errors.New("this member is not up")
+		return false, errors.New("this server is not up")
 	}
 	i.followed.Store(&endpoints)
 	me, ok := i.view.State().Member(i.id)
@@ -236,7 +236,7 @@ const downFor = 300 * time.Millisecond
 // declares the member down first: then all clients fail over at once, also to members of the previous release.
 func (i *Incarnation) Renew(ctx context.Context, down bool) error {
 	if i.leaving.Load() || i.fenced.Load() {
-		return errors.New("this member is not up")
+		return errors.New("this server is not up")
 	}
 	i.entering.Add(1)
 	defer i.entering.Add(-1)

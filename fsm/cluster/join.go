@@ -116,7 +116,7 @@ func unwrapRefusal(err error) error {
 			return &refusal
 		}
 	}
-	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster is unavailable: " + err.Error(), Fix: "look at rootctl member list, then run the same command again"}
+	return &join.Refusal{Code: join.CodeUnavailable, Why: "the leader of the cluster is unavailable: " + err.Error(), Fix: "look at rootctl server list, then run the same command again"}
 }
 
 func joinCommand(s *fsm.State, r *join.Request) *fsm.MemberJoin {
@@ -161,7 +161,7 @@ func (j *JoinHandler) checkIn(ctx context.Context, s *fsm.State, r *join.Request
 	}
 	plan.Problems = checkFamilies(s, r)
 	if r.Probe != nil {
-		note("the members try to reach this machine")
+		note("the servers try to reach this machine")
 		j.probeMachine(ctx, s, r, plan)
 	}
 	return plan, nil
@@ -184,7 +184,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 	}
 	s, ca := j.view.State(), j.authority.signer()
 	if ca == nil {
-		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Fix: "move leadership to a member that does: rootctl leader transfer"}
+		return nil, &join.Refusal{Code: join.CodeUnavailable, Why: "the leader does not keep the key of the cluster's CA", Fix: "move leadership to a server that does: rootctl leader transfer"}
 	}
 	if refusal := checkRejoin(s, r); refusal != nil {
 		return nil, refusal
@@ -213,7 +213,7 @@ func (j *JoinHandler) admit(ctx context.Context, r *join.Request) (*join.Offer, 
 		return nil, refusalOf(fsm.ErrMemberRemoved) // removed right after the join
 	}
 	// Each answer hands out the secrets of the root, so a repeated join is recorded, too.
-	j.auditor.Record(ctx, "token "+r.Token.String(), fmt.Sprintf("member %s joins, with the address %s", o.Name, o.Address))
+	j.auditor.Record(ctx, "token "+r.Token.String(), fmt.Sprintf("server %s joins, with the address %s", o.Name, o.Address))
 	id := pki.MemberID(o.ID)
 	chain, err := ca.Sign(r.CSR, pki.Member{Cluster: ca.Cluster(), Epoch: s.Cluster.Epoch, ID: id, Name: o.Name}, j.now(), 0)
 	if err != nil {
@@ -246,8 +246,8 @@ func checkRejoin(s *fsm.State, r *join.Request) *join.Refusal {
 	}
 	refusal := func(code join.Code, what, flags string) *join.Refusal {
 		return &join.Refusal{
-			Code: code, Known: true, Why: fmt.Sprintf("this machine is member %d already, with %s", o.ID, what),
-			Fix: fmt.Sprintf("run the same command again with %s; a different member begins with an empty data directory and a new token", flags),
+			Code: code, Known: true, Why: fmt.Sprintf("this machine is server %d already, with %s", o.ID, what),
+			Fix: fmt.Sprintf("run the same command again with %s; a different server begins with an empty data directory and a new token", flags),
 		}
 	}
 	order := func(e []netip.AddrPort) []netip.AddrPort {
@@ -282,15 +282,15 @@ func refusalOf(err error) *join.Refusal {
 		code join.Code
 		hint string
 	}{
-		{fsm.ErrTokenUnknown, join.CodeToken, "make a new one on a member: rootctl token create"},
-		{fsm.ErrTokenSecret, join.CodeToken, "make a new one on a member: rootctl token create"},
-		{fsm.ErrTokenExpired, join.CodeTokenExpired, "make a new one on a member: rootctl token create"},
+		{fsm.ErrTokenUnknown, join.CodeToken, "make a new one on a server: rootctl token create"},
+		{fsm.ErrTokenSecret, join.CodeToken, "make a new one on a server: rootctl token create"},
+		{fsm.ErrTokenExpired, join.CodeTokenExpired, "make a new one on a server: rootctl token create"},
 		{fsm.ErrTokenUsed, join.CodeTokenUsed, "make a new one: rootctl token create; --uses makes one for several machines"},
 		{fsm.ErrTokenPurpose, join.CodeRequest, "copy the whole line that rootctl token create prints"},
 		{fsm.ErrMemberName, join.CodeName, "choose another one: --name"},
 		{fsm.ErrMemberAddress, join.CodeAddress, "choose another one: --address"},
 		{fsm.ErrMemberEndpoint, join.CodeEndpoint, "choose another one: --endpoint"},
-		{fsm.ErrMemberRemoved, join.CodeRemoved, "a removed member comes back as a new one: empty the data directory and use a new token"},
+		{fsm.ErrMemberRemoved, join.CodeRemoved, "a removed server comes back as a new one: empty the data directory and use a new token"},
 		{fsm.ErrMemberKey, join.CodeRequest, "empty the data directory and use a new token"},
 	} {
 		if errors.Is(err, row.err) {

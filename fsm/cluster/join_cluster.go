@@ -31,7 +31,7 @@ func (j *JoinHandler) mayAddCluster(s *fsm.State, root *vl1.Identity) *join.Refu
 	case key == nil || s.Planet == nil || !s.Settings.PlanetAuto:
 		return &join.Refusal{
 			Code: join.CodeRequest, Why: "a second cluster needs a new planet, and this cluster does not sign planets by itself",
-			Fix: "with the signing key on the members: rootctl config set planet_auto on; otherwise see rootctl help second-cluster.md",
+			Fix: "with the signing key on the servers: rootctl config set planet_auto on; otherwise see rootctl help second-cluster.md",
 		}
 	}
 	return j.partners.CheckPartner(s, root)
@@ -56,7 +56,7 @@ func (j *JoinHandler) checkCluster(s *fsm.State, r *join.Request, plan *join.Pla
 		m := &s.Members[i]
 		if m.Address == r.Address || slices.ContainsFunc(r.Endpoints, func(e netip.AddrPort) bool { return slices.Contains(m.Endpoints, e) }) {
 			return &join.Refusal{
-				Code: join.CodeEndpoint, Why: fmt.Sprintf("member %s has this address and port", m.Name),
+				Code: join.CodeEndpoint, Why: fmt.Sprintf("server %s has this address and port", m.Name),
 				Fix: "use another machine; or, for both clusters on this one, add --instance NAME",
 			}
 		}

@@ -67,7 +67,7 @@ func (j *JoinHandler) probeMachine(ctx context.Context, s *fsm.State, r *join.Re
 	for _, p := range plan.Probes {
 		if !p.OK {
 			plan.Problems = append(plan.Problems, &join.Refusal{
-				Code: join.CodeUnreachable, Why: fmt.Sprintf("member %s does not reach %v: %s", p.Member, p.Endpoint, p.Why),
+				Code: join.CodeUnreachable, Why: fmt.Sprintf("server %s does not reach %v: %s", p.Member, p.Endpoint, p.Why),
 				Fix: unreachedHint(p.Endpoint), Forceable: true,
 			})
 		}

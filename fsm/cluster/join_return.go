@@ -107,15 +107,15 @@ func (c *comeback) check(s *fsm.State, r *join.Request, plan *join.Plan, now tim
 	}
 	if status := s.StatusOf(c.lost.ID); status != fsm.StatusDown && status != fsm.StatusJoining {
 		return &join.Refusal{
-			Code: join.CodeEndpoint, Why: fmt.Sprintf("member %s is still %v", c.lost.Name, status),
+			Code: join.CodeEndpoint, Why: fmt.Sprintf("server %s is still %v", c.lost.Name, status),
 			Fix: "if it has just stopped, the cluster notices that within a minute",
 		}
 	}
 	answered := slices.ContainsFunc(plan.Probes, func(p join.Probe) bool { return p.OK && slices.Contains(c.lost.Endpoints, p.Endpoint) })
 	if !answered {
 		return &join.Refusal{
-			Code: join.CodeUnreachable, Why: fmt.Sprintf("this machine does not answer at an endpoint of member %s", c.lost.Name),
-			Fix: "open the UDP port; or remove that member with rootctl member remove, and use a new token",
+			Code: join.CodeUnreachable, Why: fmt.Sprintf("this machine does not answer at an endpoint of server %s", c.lost.Name),
+			Fix: "open the UDP port; or remove that server with rootctl server remove, and use a new token",
 		}
 	}
 	return nil
@@ -152,7 +152,7 @@ func (j *JoinHandler) makeRoom(ctx context.Context, r *join.Request) (*join.Requ
 		if _, err := j.members.RemoveMember(ctx, c.lost.Name, admin.RemoveOptions{Alone: true}); err != nil {
 			return nil, returnRefusal(err)
 		}
-		what := fmt.Sprintf("member %s is removed: it returns with an empty data directory", r.Name)
+		what := fmt.Sprintf("server %s is removed: it returns with an empty data directory", r.Name)
 		j.auditor.Record(ctx, "token "+r.Token.String(), what)
 	}
 	if !c.granted {
@@ -168,7 +168,7 @@ func (j *JoinHandler) makeRoom(ctx context.Context, r *join.Request) (*join.Requ
 
 // provideToken makes sure that the log has a token for one return. Nobody knows its secret.
 func (j *JoinHandler) provideToken(ctx context.Context, id fsm.TokenID) error {
-	const what = "admit a member that returns"
+	const what = "admit a server that returns"
 	if t, ok := j.view.State().Token(id); ok {
 		if t.Used != 0 || j.now().UnixMilli() < t.Expires {
 			return nil
@@ -177,7 +177,7 @@ func (j *JoinHandler) provideToken(ctx context.Context, id fsm.TokenID) error {
 			return err
 		}
 	}
-	create := &fsm.TokenCreate{ID: id, Expires: j.now().Add(time.Hour).UnixMilli(), Name: "return of a member"}
+	create := &fsm.TokenCreate{ID: id, Expires: j.now().Add(time.Hour).UnixMilli(), Name: "return of a server"}
 	_, _ = rand.Read(create.SecretHash[:]) // never fails
 	_, err := j.log.Change(ctx, what, create)
 	return err

@@ -205,7 +205,7 @@ func (l *Locator) GeoLookup(ctx context.Context, ip netip.Addr, member string) (
 	defer cancel()
 	p, err := callLocate.Ask(ctx, l.calls, of.ID, ip.String())
 	if err != nil {
-		return nil, fmt.Errorf("ask member %s: %w: %w", of.Name, admin.ErrUnavailable, err)
+		return nil, fmt.Errorf("ask server %s: %w: %w", of.Name, admin.ErrUnavailable, err)
 	}
 	return &p, nil
 }

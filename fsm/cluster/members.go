@@ -34,7 +34,7 @@ type Membership struct {
 }
 
 func (m *Membership) Members(ctx context.Context) (*admin.Members, error) {
-	if err := m.incarnation.CaughtUp("list members"); err != nil {
+	if err := m.incarnation.CaughtUp("list servers"); err != nil {
 		return nil, err
 	}
 	state, leader := m.view.State(), m.log.leaderID()
@@ -148,14 +148,14 @@ func (m *Membership) Find(what, text string) (*fsm.State, *fsm.Member, error) {
 			return state, o, nil
 		}
 	}
-	return nil, nil, fmt.Errorf("%s: member %s: %w", what, text, admin.ErrNotFound)
+	return nil, nil, fmt.Errorf("%s: server %s: %w", what, text, admin.ErrNotFound)
 }
 
 func (m *Membership) get(id table.MemberID) (*admin.Member, error) {
 	state := m.view.State()
 	o, ok := state.Member(id)
 	if !ok {
-		return nil, fmt.Errorf("member %d: %w", id, admin.ErrNotFound)
+		return nil, fmt.Errorf("server %d: %w", id, admin.ErrNotFound)
 	}
 	a := m.describe(state, o, m.log.leaderID())
 	return &a, nil
@@ -223,7 +223,7 @@ func admitted(s *fsm.State, p pki.Peer) error {
 		return nil
 	}
 	if s.IsRemoved(id) || s.IsRevoked(p.KeyHash) {
-		return fmt.Errorf("member %v was removed from the cluster", p.ID)
+		return fmt.Errorf("server %v was removed from the cluster", p.ID)
 	}
 	return nil
 }

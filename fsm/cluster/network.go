@@ -231,7 +231,7 @@ func (n *Network) checkAddress(what string) error {
 		return noClusterPort(what)
 	}
 	if err := join.CheckAddress(n.Address()); err != nil {
-		return admin.Refuse(what, err.Error(), "set cluster.address to the host and port at which other machines reach this member's cluster port, and restart rootd")
+		return admin.Refuse(what, err.Error(), "set cluster.address to the host and port at which other machines reach this server's cluster port, and restart rootd")
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ var _ admin.Operators = (*OperatorAccess)(nil)
 
 func operatorAdmitted(s *fsm.State, p pki.Peer) error {
 	if o, ok := s.Operator(p.KeyHash, s.Time); !ok || o.Name != p.Operator {
-		return errors.New("revoked or expired: make a new certificate on a member (rootctl operator create)")
+		return errors.New("revoked or expired: make a new certificate on a server (rootctl operator create)")
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func describeOperator(o *fsm.Operator) admin.Operator {
 func (a *OperatorAccess) CreateOperator(ctx context.Context, r admin.OperatorRequest) (*admin.NewOperator, error) {
 	const what = "create operator"
 	if caller, remote := admin.CallerOf(ctx); remote {
-		return nil, &admin.Error{Status: 403, What: what, Why: "operator " + caller.Name + " is not on the member's own machine", Hint: "run it on a member, as the user that runs rootd"}
+		return nil, &admin.Error{Status: 403, What: what, Why: "operator " + caller.Name + " is not on the server's own machine", Hint: "run it on a server, as the user that runs rootd"}
 	}
 	if err := a.network.checkAddress(what); err != nil {
 		return nil, err

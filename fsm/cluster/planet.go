@@ -230,14 +230,14 @@ func (p *Publisher) wouldReplace(s *fsm.State, w *vl1.World) error {
 		return nil //nolint:nilerr // then the cluster publishes nothing
 	}
 	var why strings.Builder
-	why.WriteString("the cluster keeps the signing key, and would replace it within seconds to match the endpoints of its members:")
+	why.WriteString("the cluster keeps the signing key, and would replace it within seconds to match the endpoints of its servers:")
 	for _, ap := range next.Added {
 		fmt.Fprintf(&why, " +%v", ap)
 	}
 	for _, ap := range next.Removed {
 		fmt.Fprintf(&why, " -%v", ap)
 	}
-	return admin.Refuse("publish planet", why.String(), "change the endpoints of the members; or rootctl config set planet_auto off, then publish again: nothing is published by itself until planet_auto is on")
+	return admin.Refuse("publish planet", why.String(), "change the endpoints of the servers; or rootctl config set planet_auto off, then publish again: nothing is published by itself until planet_auto is on")
 }
 
 func (p *Publisher) Adoption(ctx context.Context) (*admin.Adoption, error) {

@@ -79,12 +79,12 @@ func (c *Cluster) memberProblems(state *fsm.State) (all []problem.Problem) {
 	for i := range state.Members {
 		m := &state.Members[i]
 		if c.Readmission.lost.has(m.ID, state) {
-			advice := "rootctl member readmit " + m.Name
+			advice := "rootctl server readmit " + m.Name
 			if c.Replica.Stats().LeaderID == "" { // that command needs a leader
 				advice = noLeaderForOtherHint
 			}
 			all = append(all, problem.MemberLogLost.Newf(m.Name,
-				"member %s has lost its log, and waits to start with an empty one: %s", m.Name, advice))
+				"server %s has lost its log, and waits to start with an empty one: %s", m.Name, advice))
 		}
 		all = slices.Concat(all, absenceProblems(state, m), endpointProblems(state, m), diskProblems(state, m, logBytes))
 	}
@@ -95,16 +95,16 @@ func (c *Cluster) memberProblems(state *fsm.State) (all []problem.Problem) {
 func absenceProblems(state *fsm.State, m *fsm.Member) (all []problem.Problem) {
 	switch status := state.StatusOf(m.ID); {
 	case status == fsm.StatusDown && IsOneOfTwoVoters(state, m.ID): // it cannot be removed while it is down
-		all = append(all, problem.MemberDown.Newf(m.Name, "member %s is down", m.Name))
+		all = append(all, problem.MemberDown.Newf(m.Name, "server %s is down", m.Name))
 	case status == fsm.StatusDown:
-		all = append(all, problem.MemberDown.Newf(m.Name, "member %s is down: start it; if it is lost: rootctl member remove %[1]s", m.Name))
+		all = append(all, problem.MemberDown.Newf(m.Name, "server %s is down: start it; if it is lost: rootctl server remove %[1]s", m.Name))
 	case status == fsm.StatusSuspect:
-		all = append(all, problem.MemberSilent.Newf(m.Name, "member %s has been silent for %s", m.Name, state.Silence(m).Round(time.Second)))
+		all = append(all, problem.MemberSilent.Newf(m.Name, "server %s has been silent for %s", m.Name, state.Silence(m).Round(time.Second)))
 	case status == fsm.StatusJoining:
-		all = append(all, problem.MemberUnstarted.Newf(m.Name, "member %s has joined, but was never started: start rootd there", m.Name))
+		all = append(all, problem.MemberUnstarted.Newf(m.Name, "server %s has joined, but was never started: start rootd there", m.Name))
 	case m.Drain == fsm.DrainOperator:
 		all = append(all, problem.MemberDrained.Newf(m.Name,
-			"member %s is drained: rootctl member undrain %[1]s lets it serve again", m.Name))
+			"server %s is drained: rootctl server undrain %[1]s lets it serve again", m.Name))
 	}
 	return all
 }
@@ -117,7 +117,7 @@ func endpointProblems(state *fsm.State, m *fsm.Member) (all []problem.Problem) {
 	for _, endpoint := range m.Endpoints {
 		if m.Status == fsm.StatusUp && state.EndpointNote(m.ID, endpoint).Verdict == fsm.EndpointNoProbe {
 			all = append(all, problem.EndpointFiltered.Newf(endpoint.String(),
-				"member %s answers its devices at %s, but not the other members: "+
+				"server %s answers its devices at %s, but not the other servers: "+
 					"new devices may fail to connect, too; open UDP port %d to everybody", m.Name, endpoint, endpoint.Port()))
 		}
 	}
@@ -134,7 +134,7 @@ func diskProblems(state *fsm.State, m *fsm.Member, logBytes uint64) (all []probl
 		return nil
 	}
 	if free := m.Health.DiskFree; free > 0 && free < max(littleDisk, logsOnDisk*logBytes) {
-		all = append(all, problem.DiskLow.Newf(m.Name, "member %s has only %d MiB of disk left for its log", m.Name, free>>20))
+		all = append(all, problem.DiskLow.Newf(m.Name, "server %s has only %d MiB of disk left for its log", m.Name, free>>20))
 	}
 	return all
 }

@@ -53,7 +53,7 @@ func (m *Membership) answering(ctx context.Context, servers []fsm.Server) []fsm.
 
 // checkQuorumWithout refuses to take a member's vote if the other voters have no quorum. Nothing overrides this.
 func checkQuorumWithout(what string, state *fsm.State, others voterCount) error {
-	const promote = "rootctl member promote"
+	const promote = "rootctl server promote"
 	switch {
 	case others.hasQuorum():
 		return nil
@@ -61,13 +61,13 @@ func checkQuorumWithout(what string, state *fsm.State, others voterCount) error 
 		silent := strings.Join(others.silent, ", ")
 		why := fmt.Sprintf("only %d of the %d voters that would be left are up, %d are needed for a quorum; --force cannot help",
 			len(others.answering), others.total(), others.needed())
-		return admin.Refuse(what, why, fmt.Sprintf("first start %s, or remove %[1]s if lost permanently: rootctl member remove", silent))
+		return admin.Refuse(what, why, fmt.Sprintf("first start %s, or remove %[1]s if lost permanently: rootctl server remove", silent))
 	case len(state.Members) == 1:
 		return admin.Refuse(what, "it is the only voter", "a cluster needs one; stop rootd and keep its data directory instead")
 	case state.Settings.Voters == 1:
-		return admin.Refuse(what, "it is the only voter", "give another member a vote first: rootctl config set voters 3, then "+promote)
+		return admin.Refuse(what, "it is the only voter", "give another server a vote first: rootctl config set voters 3, then "+promote)
 	}
-	return admin.Refuse(what, "it is the only voter", "give another member a vote first: "+promote)
+	return admin.Refuse(what, "it is the only voter", "give another server a vote first: "+promote)
 }
 
 // IsOneOfTwoVoters reports whether exactly two members vote, and the given member is one of them.
@@ -82,7 +82,7 @@ func twoVotersWarning(state *fsm.State) string {
 	if len(voters) != 2 {
 		return ""
 	}
-	warning := fmt.Sprintf("only two members vote, %s and %s, so losing either stops all changes: ",
+	warning := fmt.Sprintf("only two servers vote, %s and %s, so losing either stops all changes: ",
 		knownName(state, voters[0]), knownName(state, voters[1]))
 	for _, id := range voters {
 		if state.IsRemoved(id) || state.StatusOf(id) == fsm.StatusDown {
@@ -90,9 +90,9 @@ func twoVotersWarning(state *fsm.State) string {
 		}
 	}
 	if len(state.Members) > 2 {
-		return warning + "let a third member vote (rootctl member promote, rootctl config set voters)"
+		return warning + "let a third server vote (rootctl server promote, rootctl config set voters)"
 	}
-	return warning + "add a third member (rootctl token create)"
+	return warning + "add a third server (rootctl token create)"
 }
 
 // explainNoQuorum is [noQuorum], with the next step if this member is one of two voters.
@@ -120,7 +120,7 @@ func missingVoterHint(state *fsm.State, id table.MemberID) string {
 	if state.IsRemoved(id) {
 		return name + " was removed but still has its vote: start its rootd once more, and it gives up the vote and stops; " + lost
 	}
-	return fmt.Sprintf("start rootd on %s again; to remove it, leave it running: rootctl member remove %[1]s --force; %s", name, lost)
+	return fmt.Sprintf("start rootd on %s again; to remove it, leave it running: rootctl server remove %[1]s --force; %s", name, lost)
 }
 
 // voterIDs returns the voters of the last committed configuration that is known here.

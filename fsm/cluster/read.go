@@ -32,7 +32,7 @@ const (
 	leaderPoll     = 20 * time.Millisecond
 )
 
-var errSyncTimeout = fmt.Errorf("this member has not caught up with a quorum in time: %w", context.DeadlineExceeded)
+var errSyncTimeout = fmt.Errorf("this server has not caught up with a quorum in time: %w", context.DeadlineExceeded)
 
 // Sync returns nil when the view shows every change that was acknowledged before the call, by any member. It writes nothing to the log.
 // It waits three seconds at most, and fails at once if there has been no leader for a second.
@@ -218,7 +218,7 @@ func (l *Log) syncWithVoters(ctx context.Context, leader string) error {
 		return err
 	}
 	if leaderLog.LastContact != 0 { // only a leader reports 0
-		return fmt.Errorf("%w: member %s no longer leads", replica.ErrNotLeader, leader)
+		return fmt.Errorf("%w: server %s no longer leads", replica.ErrNotLeader, leader)
 	}
 	servers := l.view.State().Voters.Servers
 	agrees, voters := make(chan bool, len(servers)), 0
@@ -238,7 +238,7 @@ func (l *Log) syncWithVoters(ctx context.Context, leader string) error {
 			return l.replica.WaitApplied(ctx, leaderLog.LastIndex)
 		}
 	}
-	return fmt.Errorf("%w: no quorum has confirmed member %s as the leader", replica.ErrNotLeader, leader)
+	return fmt.Errorf("%w: no quorum has confirmed server %s as the leader", replica.ErrNotLeader, leader)
 }
 
 // logEndsBy reports whether a server answers, and has no entry of a later term than the given one.

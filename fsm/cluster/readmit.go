@@ -49,7 +49,7 @@ const (
 	askEvery = time.Second
 	lostFor  = 8 * time.Second
 
-	readmitHint = "rootctl member readmit %s, where another member runs; upgrade --rollback does that, too"
+	readmitHint = "rootctl server readmit %s, where another server runs; upgrade --rollback does that, too"
 )
 
 type readmission struct {
@@ -104,8 +104,8 @@ func (l *lostLogs) repairOf(id table.MemberID, s *fsm.State) *datadir.Repair {
 
 // noLeaderHint is for a member without a usable log while the others have no leader. Only a comparison shows which member has the latest
 // changes: the backups of this one may reach further than the logs of the others.
-const noLeaderHint = "start the other members; if they cannot elect a leader without this one, stop rootd here and run rootctl restore, " +
-	"which compares the members and names the one with the latest changes"
+const noLeaderHint = "start the other servers; if they cannot elect a leader without this one, stop rootd here and run rootctl restore, " +
+	"which compares the servers and names the one with the latest changes"
 
 // noLeaderForOtherHint is the same advice at one of the other members.
 const noLeaderForOtherHint = "start the voters that are down; if that gives no leader, stop rootd here and run rootctl restore"
@@ -118,7 +118,7 @@ func waitReadmitted(ctx context.Context, s self, dir *datadir.Dir, n *Network, r
 		fault = "its log cannot be used (" + repair.Why + ")"
 	}
 	if s.calls == nil {
-		return &Hinted{fmt.Errorf("%s: %s, and without a cluster port no other member can be asked", dir.Path, fault), "set cluster.listen"}
+		return &Hinted{fmt.Errorf("%s: %s, and without a cluster port no other server can be asked", dir.Path, fault), "set cluster.listen"}
 	}
 	caller := rpc.NewCaller(rpc.CallerOptions{Mux: n.Mux})
 	stop := startCaller(ctx, caller)
@@ -289,7 +289,7 @@ func (r *Readmission) takeVote(ctx context.Context, id table.MemberID) error {
 }
 
 func (r *Readmission) ReadmitMember(ctx context.Context, name string) (*admin.Member, error) {
-	const what = "readmit member"
+	const what = "readmit server"
 	_, o, err := r.members.Find(what, name)
 	if err != nil {
 		return nil, err
@@ -301,7 +301,7 @@ func (r *Readmission) ReadmitMember(ctx context.Context, name string) (*admin.Me
 	}
 	err = r.votes.change(ctx, changeReadmit, o.ID)
 	if e, ok := errors.AsType[*rpc.Error](err); ok && e.Code == rpc.CodeRefused {
-		return nil, admin.Refuse(what, o.Name+": "+e.Text, "see rootctl member list")
+		return nil, admin.Refuse(what, o.Name+": "+e.Text, "see rootctl server list")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)

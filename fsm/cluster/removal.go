@@ -27,7 +27,7 @@ import (
 //
 // The cluster works after each step, and running the command again continues it.
 
-const whatRemove = "remove member"
+const whatRemove = "remove server"
 
 // callRemoval is answered by members that never promote a removed member. The previous release lacks the call. As leader, it can give the
 // vote back in the two seconds after step 4.
@@ -73,8 +73,8 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 func explainNotFound(state *fsm.State, name string, notFound error) error {
 	for _, r := range slices.Backward(state.Removed) {
 		if r.Name == name || strconv.Itoa(int(r.ID)) == name {
-			why := fmt.Sprintf("member %s was already removed at %s", r.Name, millis(r.At).Format(time.RFC3339))
-			return &admin.Error{Status: http.StatusNotFound, What: whatRemove, Why: why, Hint: "see rootctl member list"}
+			why := fmt.Sprintf("server %s was already removed at %s", r.Name, millis(r.At).Format(time.RFC3339))
+			return &admin.Error{Status: http.StatusNotFound, What: whatRemove, Why: why, Hint: "see rootctl server list"}
 		}
 	}
 	return notFound
@@ -120,9 +120,9 @@ func judgeRemoval(state *fsm.State, id table.MemberID, others voterCount, older 
 		return nil, nil
 	case others.needsMember() && len(older) > 0:
 		names := strings.Join(older, ", ")
-		why := fmt.Sprintf("the older rootd on %s could give the vote back to the removed member, and lose the quorum", names)
-		hint := fmt.Sprintf("finish the upgrade first; or run rootctl member demote %s --force, stop its rootd, wait 10 seconds, "+
-			"and run rootctl member remove %[1]s on another member", state.MemberName(id))
+		why := fmt.Sprintf("the older rootd on %s could give the vote back to the removed server, and lose the quorum", names)
+		hint := fmt.Sprintf("finish the upgrade first; or run rootctl server demote %s --force, stop its rootd, wait 10 seconds, "+
+			"and run rootctl server remove %[1]s on another server", state.MemberName(id))
 		return nil, admin.Refuse(whatRemove, why, hint)
 	case others.needsMember() && votes(state, id):
 		problem := fmt.Sprintf("it is %v and serves devices; do not stop it, because the quorum needs it until it is removed", status)

@@ -65,9 +65,9 @@ func TestJudgeRemoval(t *testing.T) {
 		problem, refusal string
 	}{
 		{members: "V", refusal: "keep its data directory"},
-		{members: "VN", refusal: "rootctl member promote"},
+		{members: "VN", refusal: "rootctl server promote"},
 		{members: "VV", problem: "do not stop it"},
-		{members: "VV", older: []string{"m2"}, refusal: "rootctl member demote m1"},
+		{members: "VV", older: []string{"m2"}, refusal: "rootctl server demote m1"},
 		{members: "NV", problem: "leave it running"},
 		{members: "NV", older: []string{"m2"}, refusal: "the older rootd on m2"},
 		{members: "nV", older: []string{"m2"}},
@@ -112,8 +112,8 @@ func TestTwoVotersWarning(t *testing.T) {
 		"V":   "",
 		"VN":  "",
 		"VVV": "",
-		"VV":  "m1 and m2, so losing either stops all changes: add a third member",
-		"VVN": "let a third member vote",
+		"VV":  "m1 and m2, so losing either stops all changes: add a third server",
+		"VVN": "let a third server vote",
 		"Vv":  "start rootd on m2 again; to remove it, leave it running",
 		"VR":  "m2 was removed but still has its vote",
 	} {

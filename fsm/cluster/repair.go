@@ -78,12 +78,12 @@ func (c *Cluster) damageHint() string {
 	dir := c.o.Dir.Path
 	switch {
 	case c.hasContacts():
-		return "restart rootd: it then takes the state of the other members"
+		return "restart rootd: it then takes the state of the other servers"
 	case datadir.HasBackups(dir):
-		return fmt.Sprintf("restore this member from its own backups: rootctl recover --from %s --data-dir %s",
+		return fmt.Sprintf("restore this server from its own backups: rootctl recover --from %s --data-dir %s",
 			filepath.Join(dir, datadir.DirBackups), dir)
 	}
-	return fmt.Sprintf("this member has no backups of its own; restore another copy: rootctl recover --from BACKUP --data-dir %s; "+
+	return fmt.Sprintf("this server has no backups of its own; restore another copy: rootctl recover --from BACKUP --data-dir %s; "+
 		"without one, continue with the intact part of the log: rootctl recover --salvage --data-dir %[1]s", dir)
 }
 
@@ -98,14 +98,14 @@ func (c *Cluster) withdraw(ctx context.Context, why string) error {
 	c.End(ctx)
 	if err := c.o.Dir.SaveRepair(repair); err != nil {
 		return &Hinted{
-			fmt.Errorf("this member's %s, and the repair cannot begin: %w", why, err),
+			fmt.Errorf("this server's %s, and the repair cannot begin: %w", why, err),
 			"move raft/ out of the data directory, start rootd, and run " + fmt.Sprintf(readmitHint, c.self.name),
 		}
 	}
 	if err := c.saveState(filepath.Join(c.o.Dir.Path, repair.Kept, differingStateName)); err != nil {
 		c.self.logger.Warn("state not kept for a bug report", "error", err)
 	}
-	return fmt.Errorf("%w: this member's %s", ErrRestart, why)
+	return fmt.Errorf("%w: this server's %s", ErrRestart, why)
 }
 
 func (c *Cluster) saveState(path string) error {

@@ -43,7 +43,7 @@ func (r *MemberRepair) Notice() string {
 	default:
 		fault, advice = "had a damaged log", "check its disk"
 	}
-	what := fmt.Sprintf("member %s %s at %s (%s)", r.Member, fault, r.Began.Format(time.DateTime+"Z"), r.Why)
+	what := fmt.Sprintf("server %s %s at %s (%s)", r.Member, fault, r.Began.Format(time.DateTime+"Z"), r.Why)
 	switch r.Step {
 	case datadir.RepairWaiting:
 		return what + ": it answers no device, and copies the state of the others as soon as they have a leader"

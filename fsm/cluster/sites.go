@@ -15,7 +15,7 @@ var _ admin.SiteNamer = (*Cluster)(nil)
 
 // SetSite implements [admin.SiteNamer]. Names are stored in lower case, so that one site never counts as two.
 func (m *Membership) SetSite(ctx context.Context, name, site string) (*admin.Member, error) {
-	const what = "set the site of a member"
+	const what = "set the site of a server"
 	if site != "" && !join.ValidName(site) {
 		return nil, admin.Refuse(what, "the name of a site has only letters, digits, dots and dashes", "")
 	}

@@ -99,13 +99,13 @@ func (v *Votes) changeHere(ctx context.Context, r changeRequest) error {
 }
 
 func (v *Votes) PromoteMember(ctx context.Context, name string, force bool) (*admin.Member, error) {
-	const what = "promote member"
+	const what = "promote server"
 	state, o, err := v.members.Find(what, name)
 	if err != nil {
 		return nil, err
 	}
 	if st := state.StatusOf(o.ID); st != fsm.StatusUp && !force {
-		return nil, admin.Refuse(what, fmt.Sprintf("member %s is %v: a voter that is not up makes the quorum harder to reach", o.Name, st), "start it, or use --force")
+		return nil, admin.Refuse(what, fmt.Sprintf("server %s is %v: a voter that is not up makes the quorum harder to reach", o.Name, st), "start it, or use --force")
 	}
 	wanted := 1
 	for i := range state.Members {
@@ -114,7 +114,7 @@ func (v *Votes) PromoteMember(ctx context.Context, name string, force bool) (*ad
 		}
 	}
 	if most := state.Settings.Voters; wanted > most {
-		return nil, admin.Refuse(what, fmt.Sprintf("the limit of %d voters is reached", most), "rootctl config set voters, or let the cluster demote another member: rootctl member auto")
+		return nil, admin.Refuse(what, fmt.Sprintf("the limit of %d voters is reached", most), "rootctl config set voters, or let the cluster demote another server: rootctl server auto")
 	}
 	if err := v.checkPromotion(ctx, what, state, o); err != nil {
 		return nil, err
@@ -142,12 +142,12 @@ func (v *Votes) checkPromotion(ctx context.Context, what string, state *fsm.Stat
 	if len(v.members.answering(ctx, []fsm.Server{server})) > 0 {
 		return nil
 	}
-	why := fmt.Sprintf("member %s does not follow the leader, and the quorum would need its vote; --force cannot help", o.Name)
-	return admin.Refuse(what, why, "start it, and wait until rootctl member list shows it as up")
+	why := fmt.Sprintf("server %s does not follow the leader, and the quorum would need its vote; --force cannot help", o.Name)
+	return admin.Refuse(what, why, "start it, and wait until rootctl server list shows it as up")
 }
 
 func (v *Votes) DemoteMember(ctx context.Context, name string, force bool) (*admin.Member, error) {
-	const what = "demote member"
+	const what = "demote server"
 	_, o, err := v.members.Find(what, name)
 	if err != nil {
 		return nil, err
@@ -182,13 +182,13 @@ func judgeDemotion(what string, state *fsm.State, others voterCount, force bool)
 	up := len(others.answering)
 	if up == others.needed() && up > 1 && !force {
 		why := fmt.Sprintf("all of the %d voters that would be up would be needed for a quorum", up)
-		return admin.Refuse(what, why, "promote another member first, or use --force")
+		return admin.Refuse(what, why, "promote another server first, or use --force")
 	}
 	return nil
 }
 
 func (v *Votes) LeaveVote(ctx context.Context, name string) (*admin.Member, error) {
-	const what = "leave the vote of a member to the cluster"
+	const what = "leave the vote of a server to the cluster"
 	_, o, err := v.members.Find(what, name)
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (v *Votes) set(ctx context.Context, what string, id table.MemberID, vote fs
 func (v *Votes) PreferLeaders(ctx context.Context, names []string) (*admin.Members, error) {
 	const what = "prefer leaders"
 	if len(names) > topPriority {
-		return nil, admin.Refuse(what, fmt.Sprintf("more than %d members", topPriority), "")
+		return nil, admin.Refuse(what, fmt.Sprintf("more than %d servers", topPriority), "")
 	}
 	var order []table.MemberID
 	for _, name := range names {
@@ -220,9 +220,9 @@ func (v *Votes) PreferLeaders(ctx context.Context, names []string) (*admin.Membe
 		case err != nil:
 			return nil, err
 		case slices.Contains(order, o.ID):
-			return nil, admin.Refuse(what, "member "+o.Name+" is named twice", "")
+			return nil, admin.Refuse(what, "server "+o.Name+" is named twice", "")
 		case o.Vote == fsm.VoteStandby:
-			return nil, admin.Refuse(what, "member "+o.Name+" is a permanent non-voter, so it cannot lead", "rootctl member promote, or rootctl member auto")
+			return nil, admin.Refuse(what, "server "+o.Name+" is a permanent non-voter, so it cannot lead", "rootctl server promote, or rootctl server auto")
 		}
 		order = append(order, o.ID)
 	}

@@ -15,10 +15,10 @@ var _ admin.Weights = (*Cluster)(nil)
 
 // SetWeight implements [admin.Weights].
 func (m *Membership) SetWeight(ctx context.Context, name string, percent int) (*admin.Member, error) {
-	const what = "set the weight of a member"
+	const what = "set the weight of a server"
 	if percent < admin.MinWeight || percent > admin.MaxWeight {
 		why := fmt.Sprintf("%d%% is not between %d%% and %d%%", percent, admin.MinWeight, admin.MaxWeight)
-		return nil, admin.Refuse(what, why, "100 is the usual weight; to give a member no devices, use rootctl member drain")
+		return nil, admin.Refuse(what, why, "100 is the usual weight; to give a server no devices, use rootctl server drain")
 	}
 	_, o, err := m.Find(what, name)
 	if err != nil {

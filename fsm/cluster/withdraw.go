@@ -50,7 +50,7 @@ func (v *Votes) withdraw(ctx context.Context, what string, id table.MemberID) er
 		return interrupted(what, err)
 	}
 	if votes(v.view.State(), id) {
-		return interrupted(what, errors.New("the member still has its vote"))
+		return interrupted(what, errors.New("the server still has its vote"))
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func refusesVote(err error) bool {
 
 // voteRefusal returns the leader's refusal for the operator, or nil if err is not a refusal.
 func voteRefusal(what string, err error) error {
-	const hint = "a member has failed, or another command has changed the voters: see rootctl member list"
+	const hint = "a server has failed, or another command has changed the voters: see rootctl server list"
 	if refusesVote(err) {
 		return admin.Refuse(what, err.Error(), hint)
 	}

@@ -42,7 +42,7 @@ type sighting struct {
 const testimonyWithin = probe.CheckTakes + 700*time.Millisecond // with the round trip of the call
 
 // ErrNoWitness is returned by [Witnesses.Watch] for a member that cannot probe the endpoints.
-var ErrNoWitness = errors.New("the member cannot probe these endpoints")
+var ErrNoWitness = errors.New("the server cannot probe these endpoints")
 
 func (w *Witnesses) handleCalls() {
 	callCheckEndpoints.Handle(w.calls, w.handleCheck)

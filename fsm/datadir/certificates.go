@@ -15,8 +15,8 @@ import (
 const firstMember pki.MemberID = 1
 
 const (
-	hintRejoin   = "restore it from a backup, or remove this member and join again in a new directory"
-	hintCopy     = "copy it from another member, or restore it from a backup"
+	hintRejoin   = "restore it from a backup, or remove this server and join again in a new directory"
+	hintCopy     = "copy it from another server, or restore it from a backup"
 	hintReplaced = "a file was replaced: restore all files from the same backup"
 )
 
@@ -60,7 +60,7 @@ func (d *Dir) SaveNext(a *pki.Authority) error {
 
 func (d *Dir) writeAuthority(name string, a *pki.Authority) error {
 	if a.Cluster() != d.Meta.cluster() {
-		return fmt.Errorf("store %v: it belongs to another cluster than this member (%s)", a, d.Meta.Cluster)
+		return fmt.Errorf("store %v: it belongs to another cluster than this server (%s)", a, d.Meta.Cluster)
 	}
 	return writePEM(put, d.Path, name, a)
 }
@@ -152,10 +152,10 @@ func readAuthority(dir, name string, cluster pki.ClusterID) (*pki.Authority, err
 	}
 	a, err := pki.ParseAuthority(b)
 	if err != nil {
-		return nil, broken(file, err, "restore it from a backup, or copy it from another member")
+		return nil, broken(file, err, "restore it from a backup, or copy it from another server")
 	}
 	if cluster != (pki.ClusterID{}) && a.Cluster() != cluster {
-		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this member to %v", a.Cluster(), cluster), Fix: hintReplaced}
+		return nil, &Error{Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to cluster %v, this server to %v", a.Cluster(), cluster), Fix: hintReplaced}
 	}
 	return a, nil
 }
@@ -187,11 +187,11 @@ func readKeys(path string, m *Meta) (pki.Keys, error) {
 func checkKeys(path string, m *Meta, k pki.Keys) error {
 	file := filepath.Join(path, FileNode)
 	if _, err := pki.NewKeychain(k); err != nil {
-		return broken(file, err, "if the authority was rotated while this member was down, join again in a new directory")
+		return broken(file, err, "if the authority was rotated while this server was down, join again in a new directory")
 	}
 	if self := k.Credential.Self(); self.Cluster != m.cluster() || self.ID != m.Member {
 		return &Error{
-			Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to %v of cluster %v, this is member %d of %s", self, self.Cluster, m.Member, m.Cluster),
+			Path: file, Err: ErrBroken, Why: fmt.Sprintf("belongs to %v of cluster %v, this is server %d of %s", self, self.Cluster, m.Member, m.Cluster),
 			Fix: hintReplaced,
 		}
 	}

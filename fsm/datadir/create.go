@@ -108,7 +108,7 @@ func otherIdentity(path string, other vl1.Address) error {
 func (o *Options) check() error {
 	switch {
 	case o.Name == "":
-		return errors.New("create data directory: no member name")
+		return errors.New("create data directory: no server name")
 	case o.Planet != nil && o.Identity == nil:
 		return errors.New("create data directory: a planet without the identity of its root")
 	case o.Planet != nil:
@@ -118,7 +118,7 @@ func (o *Options) check() error {
 		}
 		return err
 	case len(o.Endpoints) == 0:
-		return errors.New("create data directory: no endpoint at which devices reach this member: set one")
+		return errors.New("create data directory: no endpoint at which devices reach this server: set one")
 	case len(o.Endpoints) > vl1.MaxEndpoints:
 		return fmt.Errorf("create data directory: %d endpoints, a planet holds at most %d per root", len(o.Endpoints), vl1.MaxEndpoints)
 	case slices.Contains(BuiltinWorlds[:], o.WorldID):

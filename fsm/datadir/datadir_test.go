@@ -348,7 +348,7 @@ func TestCreateRefused(t *testing.T) {
 		change func(*datadir.Options)
 		want   string
 	}{
-		{"no name", func(o *datadir.Options) { o.Name = "" }, "no member name"},
+		{"no name", func(o *datadir.Options) { o.Name = "" }, "no server name"},
 		{"no endpoint", func(o *datadir.Options) { o.Endpoints = nil }, "no endpoint"},
 		{"33 endpoints", func(o *datadir.Options) {
 			o.Endpoints = make([]netip.AddrPort, 33)

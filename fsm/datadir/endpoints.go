@@ -52,7 +52,7 @@ func GuessEndpoints(listen []netip.AddrPort, addrs []netip.Addr) (endpoints []ne
 		endpoints = endpoints[:vl1.MaxEndpoints]
 	}
 	if len(endpoints) == 0 {
-		return nil, append(warnings, "no address found at which devices can reach this member: set one with -endpoints")
+		return nil, append(warnings, "no address found at which devices can reach this server: set one with -endpoints")
 	}
 	warnings = append(warnings, EndpointWarnings(endpoints)...)
 	return endpoints, warnings

@@ -94,7 +94,7 @@ func FindJoin(path string, ca pki.Fingerprint) (*JoinFound, error) {
 			return &JoinFound{Dir: d}, nil
 		}
 		return nil, &Error{
-			Path: path, Err: ErrForeign, Why: fmt.Sprintf("is the directory of member %s of another cluster (%s, root %s)", d.Meta.Name, d.Meta.ClusterLabel(), d.Identity.Address),
+			Path: path, Err: ErrForeign, Why: fmt.Sprintf("is the directory of server %s of another cluster (%s, root %s)", d.Meta.Name, d.Meta.ClusterLabel(), d.Identity.Address),
 			Fix: "use an empty or a new directory: --data-dir; an existing root cannot join another cluster",
 		}
 	}
@@ -263,7 +263,7 @@ func joinUnfinished(path string) error {
 
 func alreadyMember(path string, d *Dir) error {
 	return &Error{
-		Path: path, Err: fs.ErrExist, Why: fmt.Sprintf("is a member of this cluster already: %v", d.Keys.Credential.Self()),
+		Path: path, Err: fs.ErrExist, Why: fmt.Sprintf("is a server of this cluster already: %v", d.Keys.Credential.Self()),
 		Fix: "start it: rootd -data-dir " + path,
 	}
 }

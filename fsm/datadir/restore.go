@@ -143,7 +143,7 @@ func checkSuperseded(path string) error {
 	} else if err != nil {
 		return Explain(file, err)
 	}
-	o := superseded{Why: "the cluster was restored without this member"}
+	o := superseded{Why: "the cluster was restored without this server"}
 	_ = json.Unmarshal(b, &o) // the file applies even if it is damaged
 	return &Error{
 		Path: path, Err: ErrSuperseded, Why: fmt.Sprintf("must not serve since %s: %s", o.Since.Format(time.RFC3339), o.Why),
@@ -152,12 +152,12 @@ func checkSuperseded(path string) error {
 }
 
 // SupersededHint is the hint for a member of a cluster that was restored without it.
-const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a member: rootctl token create)"
+const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a server: rootctl token create)"
 
 // SupersededAdvice is [SupersededHint], and what an operator can do with the state of that member.
 const SupersededAdvice = SupersededHint + ". The directory keeps its state, so first see whether it has changes that the cluster lacks: " +
-	"rootctl changes lists them, and rootctl backup save FILE saves them. " +
-	"If the restored cluster is lost, rootctl recover makes this member the cluster again"
+	"rootctl audit-log lists them, and rootctl backup save FILE saves them. " +
+	"If the restored cluster is lost, rootctl recover makes this server the cluster again"
 
 // dirRaftNew is where a recovery makes the new log.
 const dirRaftNew = "raft.new"

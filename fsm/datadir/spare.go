@@ -76,7 +76,7 @@ func RepairFiles(path string, now time.Time) (*Repair, error) {
 	r := NewRepair(FileDamaged, damage.Error(), now)
 	r.Step = RepairDone
 	if len(drop) > 0 {
-		r.Why += fmt.Sprintf("; it goes on without %s: copy it from another member", someOf(drop))
+		r.Why += fmt.Sprintf("; it goes on without %s: copy it from another server", someOf(drop))
 	}
 	if err := replaceFiles(path, r, replace, drop); err != nil {
 		return nil, err

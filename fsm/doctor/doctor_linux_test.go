@@ -64,9 +64,9 @@ func TestBrokenNetworks(t *testing.T) {
 		{name: "symmetric NAT", hosts: 2, roots: func(_ int, r *root) { r.nat = true }, want: "nat"},
 		{name: "a proxy for IPv6", v6: true, roots: func(_ int, r *root) { r.proxy = true }, want: "proxy", text: "sees this machine as 172.17.0.1"},
 		{name: "the clock here", hosts: 2, roots: func(_ int, r *root) { r.clock = time.Hour }, want: "clock", text: "this machine is wrong: it is 1h0m0s behind"},
-		{name: "the clock of a member", hosts: 3, roots: func(host int, r *root) { r.clock = time.Duration(host/2) * -time.Hour }, want: "clock", text: "member m2 is wrong: it is 1h0m0s behind"},
+		{name: "the clock of a member", hosts: 3, roots: func(host int, r *root) { r.clock = time.Duration(host/2) * -time.Hour }, want: "clock", text: "server m2 is wrong: it is 1h0m0s behind"},
 		{name: "an old planet", roots: func(_ int, r *root) { r.planet += day }, want: "planet", text: "the roots have one from"},
-		{name: "members have different planets", hosts: 2, roots: func(host int, r *root) { r.planet += uint64(host) * day }, want: "planet", text: "different"},
+		{name: "servers have different planets", hosts: 2, roots: func(host int, r *root) { r.planet += uint64(host) * day }, want: "planet", text: "different"},
 		{name: "the planet of a root that was made again", roots: func(_ int, r *root) { r.world++ }, want: "planet", text: "another planet"},
 	} {
 		p := w.place(c.via)

@@ -40,7 +40,7 @@ func findingsOfLevel5(ctx context.Context, m Member, status *admin.Status, membe
 		if free := o.Health.DiskFree; free > 0 && free < max(littleDisk, logsOnDisk*uint64(status.Raft.LogBytes)) {
 			found = append(found, Finding{
 				Kind: "disk", Severity: Warning, Text: fmt.Sprintf("%s has only %d MiB of disk left for its log.", o.Name, free>>20),
-				Fix: "free some space: when the disk is full, the member serves devices but takes no changes",
+				Fix: "free some space: when the disk is full, the server serves devices but takes no changes",
 			})
 		}
 	}

@@ -63,7 +63,7 @@ func (p *paths) judgeForwarded(silent, answered []*path) (found []Finding) {
 		}
 	}
 	if len(unreached) > 0 {
-		text := "Nothing answers at " + list(unreached) + " of this member, neither from here nor from other members."
+		text := "Nothing answers at " + list(unreached) + " of this server, neither from here nor from other servers."
 		found = append(found, finding("endpoint", Problem, text, p.forwardingFix(unreached, answered)))
 	}
 	if len(unknown) == 0 {

@@ -38,7 +38,7 @@ func TestOwnEndpointIsSilent(t *testing.T) {
 		{name: "a new root", want: "warning hairpin No device has arrived"},
 		{name: "the clients are gone", peers: admin.PeersStatus{Known: 2}, want: "problem endpoint forward UDP port 9993"},
 		{name: "other members reach it", reach: admin.Reach{Asked: true, OK: true}},
-		{name: "other members do not", reach: admin.Reach{Asked: true}, want: "problem endpoint nor from other members"},
+		{name: "other members do not", reach: admin.Reach{Asked: true}, want: "problem endpoint nor from other servers"},
 		{name: "the router has moved", seenAs: "203.0.113.77", want: `problem endpoint "203.0.113.77:9993"`},
 		{name: "the machine has moved", machine: "203.0.113.78", want: `problem endpoint "203.0.113.78:9993"`},
 	} {

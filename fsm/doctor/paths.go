@@ -323,7 +323,7 @@ func (p *paths) judgeSilent(lost, answered []*path) (found []Finding) {
 			f.Text, f.Fix = fmt.Sprintf("Root %s does not answer at %s.", t.root.Address, list(same)), private[0]
 		default:
 			f.Text = fmt.Sprintf("Nothing answers at %s of root %s.", list(same), t.root.Address)
-			f.Fix = "start that machine, or repair its network. If it is permanently gone: rootctl member remove"
+			f.Fix = "start that machine, or repair its network. If it is permanently gone: rootctl server remove"
 		}
 		found = append(found, f)
 	}
@@ -384,8 +384,8 @@ func (p *paths) judgePlanet(answered []*path) []Finding {
 	}
 	return []Finding{finding(
 		"planet", Warning,
-		fmt.Sprintf("The members have different planets, from %s and from %s.", date(oldest), date(newest)),
-		"wait two minutes, as after a change; then see rootctl member list for members that are cut off")}
+		fmt.Sprintf("The servers have different planets, from %s and from %s.", date(oldest), date(newest)),
+		"wait two minutes, as after a change; then see rootctl server list for servers that are cut off")}
 }
 
 // judgeSizes finds paths on which small datagrams pass and large ones do not.
@@ -445,13 +445,13 @@ func judgeClocks(answered []*path) []Finding {
 	case len(wrong) == 0:
 		return nil
 	case len(wrong) == len(ahead) && len(wrong) > 1:
-		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of this machine is wrong: it is %s of the members.", direction(-ahead[wrong[0]])), "switch on time synchronization here: "+here.clock)}
+		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of this machine is wrong: it is %s of the servers.", direction(-ahead[wrong[0]])), "switch on time synchronization here: "+here.clock)}
 	case len(wrong) == len(ahead):
-		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of member %s is %s of the one here. One of them is wrong.", strings.Fields(wrong[0])[1], direction(ahead[wrong[0]])), "switch on time synchronization on both machines. Here: "+here.clock)}
+		return []Finding{finding("clock", Warning, fmt.Sprintf("The clock of server %s is %s of the one here. One of them is wrong.", strings.Fields(wrong[0])[1], direction(ahead[wrong[0]])), "switch on time synchronization on both machines. Here: "+here.clock)}
 	}
 	var found []Finding
 	for _, who := range wrong {
-		found = append(found, finding("clock", Warning, fmt.Sprintf("The clock of member %s is wrong: it is %s.", strings.Fields(who)[1], direction(ahead[who])), fix))
+		found = append(found, finding("clock", Warning, fmt.Sprintf("The clock of server %s is wrong: it is %s.", strings.Fields(who)[1], direction(ahead[who])), fix))
 	}
 	return found
 }

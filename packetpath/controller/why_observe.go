@@ -98,7 +98,7 @@ func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
 		p.reports[a] = map[table.MemberID]datedReport{}
 		for _, m := range members {
 			// This stays if the member never answers. The log may be too old to rule out that the device is there.
-			p.record(m, a, why.Report{Failure: fmt.Sprintf("member %s does not answer this member", m.Name)})
+			p.record(m, a, why.Report{Failure: fmt.Sprintf("server %s does not answer this server", m.Name)})
 		}
 	}
 	service, _ := p.described.Service(p.service)
@@ -239,7 +239,7 @@ func (p *polling) askMember(ctx context.Context, m *fsm.Member, q *probeRequest)
 
 // askOlderMember finds out the one thing that a member without [callProbe] can tell: whether the device answers.
 func (p *polling) askOlderMember(ctx context.Context, m *fsm.Member, device vl1.Address) {
-	failure := fmt.Sprintf("its member, %s, runs an older version that cannot send test packets", m.Name)
+	failure := fmt.Sprintf("its server, %s, runs an older version that cannot send test packets", m.Name)
 	if p.mayServe(m, device) {
 		p.record(m, device, why.Report{Failure: failure})
 	}

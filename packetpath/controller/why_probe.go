@@ -204,15 +204,15 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	d, ok := state.Networks.Device(q.Flow.Network, q.Device)
 	switch {
 	case root.Fenced() || c.clock.doubtful():
-		r.Failure = "its member does not serve devices at the moment"
+		r.Failure = "its server does not serve devices at the moment"
 		return r
 	case !ok || !d.HasKey:
-		r.Failure = "its member does not have it in this network"
+		r.Failure = "its server does not have it in this network"
 		return r
 	}
 	p := c.probeOf(ctx, n, d, q)
 	if p == nil {
-		r.Failure = fmt.Sprintf("its member runs %d checks already", maxProbes)
+		r.Failure = fmt.Sprintf("its server runs %d checks already", maxProbes)
 		return r
 	}
 	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
@@ -237,7 +237,7 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	p.report(root, &r)
 	switch routes := client.routes.Load(); {
 	case interrupts && r.Seen.Has(why.Joined):
-		r.Failure = "it has just come to its member, where a check would interrupt its routes"
+		r.Failure = "it has just come to its server, where a check would interrupt its routes"
 	case routes != nil && routes.interim && r.Seen.Has(why.Configured):
 		r.Failure = "its routes are changing at this moment"
 		r.Seen &^= why.Configured

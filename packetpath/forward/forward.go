@@ -25,10 +25,10 @@ import (
 
 var (
 	// ErrNoTarget is returned for a port that this member has no target for.
-	ErrNoTarget = errors.New("no target for this member")
+	ErrNoTarget = errors.New("no target for this server")
 	// ErrFull is returned when a device, or all devices together, have too many open connections.
 	ErrFull = errors.New("too many connections")
-	errLoop = errors.New("the target is the address of a service on the same network: use an address that the members can reach directly")
+	errLoop = errors.New("the target is the address of a service on the same network: use an address that the servers can reach directly")
 )
 
 // Port is a port of a service that devices connect to.

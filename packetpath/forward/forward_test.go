@@ -301,7 +301,7 @@ func TestHealth(t *testing.T) {
 		testenv.Eventually(t, "the target is checked", func() bool { return f.Stats().Targets == 1 })
 		_ = l.Close()
 		testenv.Eventually(t, "the target is out", func() bool { return !f.Healthy(port(protocol)) })
-		if all := f.ListProblems(); len(all) != 1 || !strings.HasSuffix(all[0].Text, "service web, port 80: this member does not reach the target "+addr+": connection refused") || f.Stats().Out != 1 {
+		if all := f.ListProblems(); len(all) != 1 || !strings.HasSuffix(all[0].Text, "service web, port 80: this server does not reach the target "+addr+": connection refused") || f.Stats().Out != 1 {
 			t.Errorf("%q", all)
 		}
 		l = open(addr)

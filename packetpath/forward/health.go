@@ -289,7 +289,7 @@ func (f *Forwarder) ListProblems() (all []problem.Problem) {
 		if why := c.failure.Load(); why != nil && !c.optional {
 			subject := fmt.Sprintf("%s/%s/%d", c.Network, c.Service, c.Port.Port)
 			all = append(all, problem.ServiceTargetDown.Newf(subject,
-				"network %s: service %s, port %d: this member does not reach the target %s: %s",
+				"network %s: service %s, port %d: this server does not reach the target %s: %s",
 				c.Network, c.Service, c.Port.Port, c.to, *why))
 		}
 	}

@@ -167,7 +167,7 @@ func outdatedGateways(gateways []GatewayOf) (all []problem.Problem) {
 		case g.Failures == nil || g.State == admin.GatewayDown || g.State == admin.GatewayOut:
 			continue
 		case len(g.Failures.WithoutNextHop) > 0:
-			effect = "does not answer for its next hop, so devices lose it while no member runs"
+			effect = "does not answer for its next hop, so devices lose it while no server runs"
 		case len(g.Failures.WithoutRedirects) > 0:
 			effect = "takes no redirected frames, so some systems may need minutes to switch to it"
 		default:

@@ -105,7 +105,7 @@ func (svc *Service) services(n *network.Network, all []admin.NetworkService) ([]
 			}
 			var ok bool
 			if to.Member, ok = memberOf(state, n, f.Member); !ok {
-				return nil, fmt.Errorf("there is no member %s", f.Member)
+				return nil, fmt.Errorf("there is no server %s", f.Member)
 			}
 			s.Forwards = append(s.Forwards, to)
 		}

@@ -96,7 +96,7 @@ func TestServices(t *testing.T) {
 		}
 	}
 	for want, s := range map[string]admin.NetworkService{
-		"no member fra1":     service(t, "web", "192.0.2.5:443@fra1"),
+		"no server fra1":     service(t, "web", "192.0.2.5:443@fra1"),
 		"no route":           {Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.9.0.1")}},
 		"neither tcp nor ud": {Name: "web", Forwards: []admin.ServiceForward{{Protocol: "sctp"}}},
 	} {

@@ -27,7 +27,7 @@ const (
 )
 
 func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Drain, error) {
-	state, o, err := s.cluster.Find("drain of a member", name)
+	state, o, err := s.cluster.Find("drain of a server", name)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +84,7 @@ func (s *Steering) Active(ctx context.Context) (map[string]int, error) {
 		}
 		n := s.active(ctx, m)
 		if n < 0 {
-			return nil, fmt.Errorf("%s: %w: member %s does not answer", what, admin.ErrUnavailable, m.Name)
+			return nil, fmt.Errorf("%s: %w: server %s does not answer", what, admin.ErrUnavailable, m.Name)
 		}
 		all[m.Name] = n
 	}
@@ -121,9 +121,9 @@ func isInService(state *fsm.State, m *fsm.Member) bool {
 }
 
 func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admin.DrainOptions) (*admin.Drain, error) {
-	what, want := "undrain member", fsm.DrainNone
+	what, want := "undrain server", fsm.DrainNone
 	if on {
-		what, want = "drain member", fsm.DrainOperator
+		what, want = "drain server", fsm.DrainOperator
 	}
 	state, o, err := s.cluster.Find(what, name)
 	if err != nil {
@@ -131,8 +131,8 @@ func (s *Steering) SetDrain(ctx context.Context, name string, on bool, opts admi
 	}
 	if on {
 		if len(openTo(state, o.ID)) == 0 {
-			return nil, admin.Refuse(what, "no other member that is up, published in the planet, reachable and not draining could take its devices",
-				"see rootctl member list and rootctl planet status")
+			return nil, admin.Refuse(what, "no other server that is up, published in the planet, reachable and not draining could take its devices",
+				"see rootctl server list and rootctl planet status")
 		}
 		if err := s.mayDrain(ctx, what, o, opts); err != nil {
 			return nil, err

@@ -15,8 +15,8 @@ func (s *Steering) ListProblems() []problem.Problem {
 	all := otherRootProblems(s.root.OtherRoots(), s.root.TakesOver())
 	if s.root.StepsBack() {
 		all = append(all, problem.CannotRelay.New("",
-			"this member cannot relay to all devices, so its own prefer any other member or root: "+
-				"check its network and its firewall, and see rootctl member list"))
+			"this server cannot relay to all devices, so its own prefer any other server or root: "+
+				"check its network and its firewall, and see rootctl server list"))
 	}
 	slow, served := s.root.SlowToFailOver()
 	return append(all, capacityProblems(s.root.IsOverloaded(), slow, served)...)
@@ -25,13 +25,13 @@ func (s *Steering) ListProblems() []problem.Problem {
 func capacityProblems(isOverloaded bool, slow, served int) (all []problem.Problem) {
 	if isOverloaded {
 		all = append(all, problem.MemberOverloaded.New("",
-			"this member gets more packets than it can read, so it loses some, and has slowed down failovers, drains and steering: "+
-				"give it more CPU time or add a member, and see rootctl doctor for the size of its buffers"))
+			"this server gets more packets than it can read, so it loses some, and has slowed down failovers, drains and steering: "+
+				"give it more CPU time or add a server, and see rootctl doctor for the size of its buffers"))
 	}
 	if slow > 0 {
 		all = append(all, problem.StandbysMissing.Newf("",
-			"%d of the %d devices of this member have no standby, so they may need minutes to fail over if it dies: "+
-				"raise peers.max_sessions at the other members, check that devices reach them, or add a second cluster", slow, served))
+			"%d of the %d devices of this server have no standby, so they may need minutes to fail over if it dies: "+
+				"raise peers.max_sessions at the other servers, check that devices reach them, or add a second cluster", slow, served))
 	}
 	return all
 }

@@ -32,7 +32,7 @@ groups:
         for: 5m
         labels: {severity: critical} # as member-down
         annotations:
-          summary: "A member of root {{ $labels.root }} is down"
+          summary: "A server of root {{ $labels.root }} is down"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdmemberdown
 
       - alert: RootdEndpointUnreached
@@ -40,7 +40,7 @@ groups:
         for: 2m
         labels: {severity: critical} # as endpoint-unreached
         annotations:
-          summary: "Devices cannot reach member {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
+          summary: "Devices cannot reach server {{ $labels.member }} of root {{ $labels.root }} at UDP {{ $labels.address }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdendpointunreached
 
       - alert: RootdLogHalted
@@ -63,7 +63,7 @@ groups:
         expr: max by (root, member, cause) (rootd_member_repair) == 1
         labels: {severity: warning} # as member-repaired
         annotations:
-          summary: "member {{ $labels.member }} of root {{ $labels.root }} has needed a repair: {{ $labels.cause }}"
+          summary: "server {{ $labels.member }} of root {{ $labels.root }} has needed a repair: {{ $labels.cause }}"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdmemberrepaired
 
       - alert: RootdDiskHangs
@@ -164,7 +164,7 @@ groups:
         for: 6h
         labels: {severity: warning} # as versions-differ
         annotations:
-          summary: "Members of root {{ $labels.root }} run different versions"
+          summary: "Servers of root {{ $labels.root }} run different versions"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdversionsdiffer
 
       - alert: RootdLeftDrained

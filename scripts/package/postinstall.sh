@@ -42,12 +42,12 @@ active | activating | reloading) ;;
 *)
   # -L comes first: root does not follow a link in the directory of the service.
   if [ -L /var/lib/rootd/rootd.json ] || [ -e /var/lib/rootd/rootd.json ]; then
-    echo "rootd: this machine has a member, which is stopped. To start it: sudo systemctl enable --now rootd"
+    echo "rootd: this server is set up, but stopped. To start it: sudo systemctl enable --now rootd"
   else
     cat <<'END'
 rootd is installed. Next, make a root, which also starts it:
   sudo rootctl init
-or make this machine a member of a cluster, with the command that "rootctl token create" prints there.
+or add this machine to a cluster, with the command that "rootctl token create" prints there.
 END
   fi
   exit 0

@@ -179,7 +179,7 @@ func (s *Server) send(ctx context.Context, stale bool, w io.Writer) error {
 func noLeader(err error) error {
 	return &admin.Error{
 		Status: 503, What: "take snapshot", Why: fmt.Sprintf("no leader is available (%v)", err),
-		Hint: "--stale takes the state of this member, which may lack the latest changes",
+		Hint: "--stale takes the state of this server, which may lack the latest changes",
 	}
 }
 

@@ -116,7 +116,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	a.before = g.latestEpoch()
 	a.self = member{id: uint16(st.NextMemberID()), name: o.Name, address: o.Address, endpoints: o.Endpoints}
 	if a.self.id == 0 {
-		return nil, errors.New("all 65,535 member IDs have been used")
+		return nil, errors.New("all 65,535 server IDs have been used")
 	}
 	raw, next, err := a.self.planet(st, a.secrets.PlanetKey, o.Now())
 	if err != nil {

@@ -108,12 +108,12 @@ func (g *gathering) readStates(ctx context.Context, taken *Copy) bool {
 		}
 		state, err := cluster.AskState(ctx, g.Dial, m.Address, g.secrets.Identity)
 		if errors.Is(err, fsm.ErrTooNew) {
-			e.Copies = append(e.Copies, Copy{Where: "member " + m.Name, Problem: err.Error(), TooNew: true})
+			e.Copies = append(e.Copies, Copy{Where: "server " + m.Name, Problem: err.Error(), TooNew: true})
 			return true
 		}
 		if err == nil {
 			read[m.Epoch] = true
-			g.Sources.AddState(e, "member "+m.Name, state)
+			g.Sources.AddState(e, "server "+m.Name, state)
 		}
 	}
 	return len(e.States) > 0

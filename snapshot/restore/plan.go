@@ -140,12 +140,12 @@ func (e *Evidence) unknown(taken *Copy) (all []string) {
 	}
 	for _, m := range e.Members {
 		if e.isAhead(m, taken) && !e.hasStateOf(m) {
-			const text = "member %s has got further, to index %d of epoch %s, and its last changes could not be read"
+			const text = "server %s has got further, to index %d of epoch %s, and its last changes could not be read"
 			all = append(all, fmt.Sprintf(text, m.Name, m.Progress.Index, m.Epoch))
 		}
 	}
 	if e.Self.Superseded && !slices.ContainsFunc(e.Members, func(m Other) bool { return m.answersAfter(e.Self.Epoch) }) {
-		all = append(all, "the cluster that has replaced this member does not answer: if it runs at another address, stop it there")
+		all = append(all, "the cluster that has replaced this server does not answer: if it runs at another address, stop it there")
 	}
 	return all
 }

@@ -80,7 +80,7 @@ func (e *Evidence) refuseOlderEpoch(taken *Copy) error {
 	return &datadir.Error{
 		Path: "the cluster", Err: ErrAlive, Why: fmt.Sprintf("is running in the earlier epoch %s: %s answers, and reports a quorum", m.Epoch, m.Name),
 		Fix: "if that is the real cluster, join it with an empty data directory; " +
-			"otherwise stop rootd on its members, which keep their state, and run this command again",
+			"otherwise stop rootd on its servers, which keep their state, and run this command again",
 	}
 }
 
@@ -92,10 +92,10 @@ func (e *Evidence) refuseNewerEpoch(taken *Copy) error {
 	m := newer[0]
 	hint := "join that cluster: rootctl token create there, then rootctl join here in an empty directory"
 	if !slices.ContainsFunc(newer, func(m Other) bool { return m.Progress == nil || m.Progress.Quorum }) {
-		hint = "it has no quorum: start its other members, or " + recoverThere(m.Name)
+		hint = "it has no quorum: start its other servers, or " + recoverThere(m.Name)
 	}
 	return &datadir.Error{
-		Path: m.Name, Err: ErrAlive, Fix: hint + "; --force replaces that cluster, whose members keep their state",
+		Path: m.Name, Err: ErrAlive, Fix: hint + "; --force replaces that cluster, whose servers keep their state",
 		Why: fmt.Sprintf("answers at %s with a newer epoch, %s: the cluster has already been restored", m.Address, m.Epoch),
 	}
 }
@@ -125,10 +125,10 @@ func (e *Evidence) refuseRunning() error {
 	default:
 		return nil
 	}
-	hint := "to restore into it, run rootctl restore on a member; to try a restore, use rootctl backup drill; " +
+	hint := "to restore into it, run rootctl restore on a server; to try a restore, use rootctl backup drill; " +
 		"--force replaces the cluster anyway"
 	if e.Way == OnStoppedMember {
-		hint = "start rootd here: the quorum is not lost; --force replaces the other members anyway"
+		hint = "start rootd here: the quorum is not lost; --force replaces the other servers anyway"
 	}
 	return &datadir.Error{Path: "the cluster", Err: ErrAlive, Why: why, Fix: hint}
 }
@@ -202,7 +202,7 @@ func (e *Evidence) refuseMemberAhead(taken *Copy) error {
 	return &datadir.Error{
 		Path: e.Members[cannotCompare].Name, Err: ErrAlive, Why: "answers, but its version does not report how far it has got",
 		Fix: "start rootd here, which repairs itself; if the others cannot elect a leader, stop them, " +
-			"and restore the member with the highest index in rootctl restore --dry-run",
+			"and restore the server with the highest index in rootctl restore --dry-run",
 	}
 }
 

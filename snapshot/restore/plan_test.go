@@ -131,7 +131,7 @@ func TestDecide(t *testing.T) {
 		return func(c *restore.Copy) { c.Undone = []restore.Period{period} }
 	}
 	inMemory := func(c *cluster) restore.Copy {
-		return c.copyAt("member b", func(c *restore.Copy) { c.Content = nil })
+		return c.copyAt("server b", func(c *restore.Copy) { c.Content = nil })
 	}
 	endsInTerm := func(term uint64) func(*restore.Copy) { return func(c *restore.Copy) { c.Term = term } }
 	inTerm := func(term uint64) func(*restore.Other) { return func(m *restore.Other) { m.Progress.Term = term } }
@@ -263,7 +263,7 @@ func TestDecide(t *testing.T) {
 			want: outcome{
 				Takes: "own", Lost: words{"shut out 0000000001", "shut out 0000000002", "forget 3"},
 				StaysEnded: words{staysOut[0], "device 0000000003 in lan"}, Back: words{"back in network lan: 0000000002, 0000003001"},
-				Unknown: words{"the cluster that has replaced this member does not answer: if it runs at another address, stop it there"},
+				Unknown: words{"the cluster that has replaced this server does not answer: if it runs at another address, stop it there"},
 			},
 		},
 		"the other history has the audit records of changes that it has undone": {
@@ -305,7 +305,7 @@ func TestDecide(t *testing.T) {
 		},
 		"a member of an earlier epoch is back": {
 			Evidence: restore.Evidence{Way: stopped, Self: restore.Self{Epoch: epoch}, Source: old, Members: members{member("a", 0, quorum)}},
-			refusal:  restore.ErrAlive, says: "otherwise stop rootd on its members",
+			refusal:  restore.ErrAlive, says: "otherwise stop rootd on its servers",
 		},
 		"a survivor has later changes": {
 			Evidence: restore.Evidence{Way: empty, Intent: file, Source: old, Members: members{silent("a"), member("b", store.Index, changed)}},
@@ -333,7 +333,7 @@ func TestDecide(t *testing.T) {
 		},
 		"force names what it overrides": {
 			Evidence: restore.Evidence{Way: stopped, Intent: force, Source: old, Members: members{member("b", 1<<20, quorum)}},
-			want:     outcome{Takes: "old", Unknown: words{"member b has got further, to index 1048576 of epoch 0, and its last changes could not be read"}},
+			want:     outcome{Takes: "old", Unknown: words{"server b has got further, to index 1048576 of epoch 0, and its last changes could not be read"}},
 		},
 		"force keeps what only a running member has ended": {
 			Evidence: restore.Evidence{

@@ -113,7 +113,7 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 		return nil, &datadir.Error{Path: d.Path, Err: fs.ErrInvalid, Why: why, Fix: hint}
 	}
 	if d.Authority == nil {
-		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old members that theirs is over")
+		return refuse("does not contain the key of the certificate authority ("+datadir.FileCAKey+")", "copy it there: without it, the new epoch cannot prove to old servers that theirs is over")
 	}
 	w, err := o.readState(ctx, d)
 	if err != nil {
@@ -169,10 +169,10 @@ func (w *work) checkState(d *datadir.Dir) error {
 	_, isMember := st.Member(table.MemberID(d.Meta.Member))
 	switch {
 	case !st.Cluster.Bootstrapped():
-		return refuse(fs.ErrInvalid, "has an empty log", "recover from another member, or from a backup: rootctl init --from; "+
+		return refuse(fs.ErrInvalid, "has an empty log", "recover from another server, or from a backup: rootctl init --from; "+
 			"without any, begin again in a new directory: rootctl init --identity identity.secret --planet planet --key planet.key")
 	case isMember && w.damage == nil && !d.Superseded && len(st.Members) == 1 && len(st.Voters.Servers) <= 1:
-		return refuse(ErrAlone, "is already the only member of its cluster", "start rootd: there is nothing to recover")
+		return refuse(ErrAlone, "is already the only server of its cluster", "start rootd: there is nothing to recover")
 	}
 	return nil
 }
@@ -186,8 +186,8 @@ func memberOf(d *datadir.Dir, e *Evidence, taken *fsm.State) (member, error) {
 	switch {
 	case taken.IsRemoved(id), isAnother, !isMember && len(self.endpoints) == 0:
 		return self, &datadir.Error{
-			Path: d.Path, Err: fs.ErrInvalid, Why: "is not a member according to " + e.Source.Where + " or a later copy: it was removed, or joined later",
-			Fix: "recover another member, or run on an empty machine: rootctl restore BACKUP --recovery-key FILE",
+			Path: d.Path, Err: fs.ErrInvalid, Why: "is not a server according to " + e.Source.Where + " or a later copy: it was removed, or joined later",
+			Fix: "recover another server, or run on an empty machine: rootctl restore BACKUP --recovery-key FILE",
 		}
 	case isMember:
 		self.name, self.address, self.endpoints = m.Name, cmp.Or(m.Address, loopbackAddress), m.Endpoints

@@ -41,7 +41,7 @@ func (o MemberOptions) readState(ctx context.Context, d *datadir.Dir) (*work, er
 	}
 	return nil, &datadir.Error{
 		Path: d.Path, Err: w.damage, Why: "cannot be recovered from its log: " + w.damage.Error(),
-		Fix: "recover another member, or take the state from a backup: rootctl recover --from " + from +
+		Fix: "recover another server, or take the state from a backup: rootctl recover --from " + from +
 			"; without any, continue with the intact part of the log: rootctl recover --salvage",
 	}
 }
@@ -83,7 +83,7 @@ func explainTooNew(d *datadir.Dir, err error) error {
 	}
 	return &datadir.Error{
 		Path: d.Path, Err: err, Why: "has a log that is too new for this program: " + err.Error(),
-		Fix: "the log is not damaged, and nothing was changed: use the rootctl of the version that this member has run",
+		Fix: "the log is not damaged, and nothing was changed: use the rootctl of the version that this server has run",
 	}
 }
 

@@ -126,7 +126,7 @@ func (c *Client) unreachable(err error) error {
 		e.Why, e.Hint = link.Error(), link.Hint()
 	case errors.Is(err, os.ErrNotExist), errors.Is(missing, os.ErrNotExist):
 		e.Why = whyNoSocket
-		e.Hint = "is rootd running? Name its directory with --data-dir, or its socket with --socket. For a member on another machine: --address and --cert"
+		e.Hint = "is rootd running? Name its directory with --data-dir, or its socket with --socket. For a server on another machine: --address and --cert"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		e.Why, e.Hint = whyNoListener, "rootd is not running, or has crashed: look at its log (journalctl -u rootd)"
 	case errors.Is(err, os.ErrPermission):

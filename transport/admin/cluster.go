@@ -70,27 +70,27 @@ type transfer struct {
 }
 
 var (
-	members = plain("GET /v1/members", "list members", "All members, their roles, health and lag", Membership.Members)
-	remove  = declare("DELETE /v1/members/{member}", "remove member {member}", "Remove a member permanently",
+	members = plain("GET /v1/members", "list servers", "All servers, their roles, health and lag", Membership.Members)
+	remove  = declare("DELETE /v1/members/{member}", "remove server {member}", "Remove a server permanently",
 		func(s Membership, ctx context.Context, q *removal) (*Removal, error) {
 			return s.RemoveMember(ctx, q.Member, q.RemoveOptions)
 		})
-	promote = declare("POST /v1/members/{member}/promote", "promote member {member}", "Make a member a voter",
+	promote = declare("POST /v1/members/{member}/promote", "promote server {member}", "Make a server a voter",
 		func(s Membership, ctx context.Context, q *forced) (*Member, error) {
 			return s.PromoteMember(ctx, q.Member, q.Force)
 		})
-	demote = declare("POST /v1/members/{member}/demote", "demote member {member}", "Make a member a permanent non-voter",
+	demote = declare("POST /v1/members/{member}/demote", "demote server {member}", "Make a server a permanent non-voter",
 		func(s Membership, ctx context.Context, q *forced) (*Member, error) {
 			return s.DemoteMember(ctx, q.Member, q.Force)
 		})
-	auto    = value("POST /v1/members/{member}/auto", "member {member}", "Let the cluster decide whether a member votes", Membership.LeaveVote)
-	readmit = value("POST /v1/members/{member}/readmit", "readmit member {member}", "Let a member that lost its log start with an empty one",
+	auto    = value("POST /v1/members/{member}/auto", "server {member}", "Let the cluster decide whether a server votes", Membership.LeaveVote)
+	readmit = value("POST /v1/members/{member}/readmit", "readmit server {member}", "Let a server that lost its log start with an empty one",
 		Membership.ReadmitMember)
-	prefer = declare("PUT /v1/leader/preference", "prefer leaders", "Name the members that should lead, the best first",
+	prefer = declare("PUT /v1/leader/preference", "prefer leaders", "Name the servers that should lead, the best first",
 		func(s Membership, ctx context.Context, q *preference) (*Members, error) {
 			return s.PreferLeaders(ctx, q.Members)
 		})
-	transferLead = declare("POST /v1/leader/transfer", "transfer leadership", "Make another member the leader",
+	transferLead = declare("POST /v1/leader/transfer", "transfer leadership", "Make another server the leader",
 		func(s Membership, ctx context.Context, q *transfer) (*Member, error) {
 			return s.TransferLeadership(ctx, q.To)
 		})

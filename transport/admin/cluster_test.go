@@ -205,7 +205,7 @@ func TestDryRunIsNotRecorded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if want := []string{"remove member m2"}; !slices.Equal(r.recorded, want) {
+	if want := []string{"remove server m2"}; !slices.Equal(r.recorded, want) {
 		t.Errorf("recorded %q, want %q", r.recorded, want)
 	}
 }

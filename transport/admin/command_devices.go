@@ -59,7 +59,7 @@ func (items *NamedItems) parse(n *Network) (*DeviceItems, error) {
 	tags, tagErr := ReadAll(items.Tags, n.ParseTag)
 	capabilities, capabilityErr := ReadAll(items.Capabilities, n.ParseCapability)
 	if err := cmp.Or(tagErr, capabilityErr); err != nil {
-		const hint = "rootctl network rules show prints the names"
+		const hint = "rootctl network policy show prints the names"
 		return nil, &Error{Status: http.StatusBadRequest, What: whatNamedItems, Why: err.Error(), Hint: hint}
 	}
 	return &DeviceItems{Addresses: items.Addresses, Tags: tags, Capabilities: capabilities}, nil

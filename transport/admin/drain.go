@@ -60,15 +60,15 @@ type drainRequest struct {
 }
 
 var (
-	drain = declare("GET /v1/members/{member}/drain", "drain of member {member}", "Progress of a drain; with plan, where the devices would go",
+	drain = declare("GET /v1/members/{member}/drain", "drain of server {member}", "Progress of a drain; with plan, where the devices would go",
 		func(s Drains, ctx context.Context, q *drainQuery) (*Drain, error) {
 			return s.Drain(ctx, q.Member, q.Plan)
 		})
-	drainOn = declare("PUT /v1/members/{member}/drain", "drain of member {member}", "Start to hand off all devices of a member",
+	drainOn = declare("PUT /v1/members/{member}/drain", "drain of server {member}", "Start to hand off all devices of a server",
 		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, true, q.DrainOptions)
 		})
-	drainOff = declare("DELETE /v1/members/{member}/drain", "end drain of member {member}", "End a drain",
+	drainOff = declare("DELETE /v1/members/{member}/drain", "end drain of server {member}", "End a drain",
 		func(s Drains, ctx context.Context, q *drainRequest) (*Drain, error) {
 			return s.SetDrain(ctx, q.Member, false, q.DrainOptions)
 		})

@@ -31,7 +31,7 @@ func (e *Error) withOutcome(outcome string) *Error {
 		return &c
 	}
 	c.Why += "; it is unknown whether the change was made"
-	c.Hint = "rootctl changes lists it if it was made; until the cluster is healthy again, it may still take effect"
+	c.Hint = "rootctl audit-log lists it if it was made; until the cluster is healthy again, it may still take effect"
 	return &c
 }
 

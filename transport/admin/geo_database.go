@@ -30,9 +30,9 @@ type GeoDatabase struct {
 }
 
 var (
-	setGeoDatabase = declare("PUT /v1/geo/database", "set the geo database", "Give all members a geo database",
+	setGeoDatabase = declare("PUT /v1/geo/database", "set the geo database", "Give all servers a geo database",
 		GeoDatabases.SetGeoDatabase)
-	removeGeoDatabase = plain("DELETE /v1/geo/database", "remove the geo database", "Take it from all members",
+	removeGeoDatabase = plain("DELETE /v1/geo/database", "remove the geo database", "Take it from all servers",
 		GeoDatabases.RemoveGeoDatabase)
 
 	_ GeoDatabases = (*Client)(nil)

@@ -66,7 +66,7 @@ func (p *Prediction) Text() string {
 	case PredictionHopeless:
 		return "no port can be predicted: a NAT takes random ports, or both are behind the same one"
 	case PredictionUnmeasured:
-		return "no port was predicted: a probe did not arrive, or the other member is older or has relay.prediction_ports off"
+		return "no port was predicted: a probe did not arrive, or the other server is older or has relay.prediction_ports off"
 	case PredictionLimited:
 		return "the prediction of ports waits for its budget"
 	}

@@ -33,7 +33,7 @@ func Next(held *vl1.World, root vl1.Identity, members []Member, now time.Time) (
 	old := held.Roots[at].Endpoints
 	wanted, left := choose(old, members)
 	if len(wanted) == 0 {
-		return nil, fmt.Errorf("next planet: no member has an endpoint, so devices would have no root")
+		return nil, fmt.Errorf("next planet: no server has an endpoint, so devices would have no root")
 	}
 	n := &NextPlanet{LeftOut: left}
 	var kept []netip.AddrPort

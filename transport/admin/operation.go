@@ -64,7 +64,7 @@ const (
 var (
 	operation = plain("GET /v1/operation", "operation", "The last operation on the whole cluster, and the history", Operations.Operation)
 	operate   = value("POST /v1/operation", "take a step of an operation", "Record a step of an operation", Operations.Operate)
-	active    = plain("GET /v1/active", "count active devices", "Active devices of each member that is up, by its name", Operations.Active)
+	active    = plain("GET /v1/active", "count active devices", "Active devices of each server that is up, by its name", Operations.Active)
 )
 
 func (c *Client) Operation(ctx context.Context) (*Operation, error) {

@@ -192,7 +192,7 @@ func (n *Network) ParseTag(text string) (t DeviceTag, err error) {
 	i := slices.IndexFunc(n.Tags, func(k NetworkTag) bool { return isCalled(name, k.Name, k.ID) })
 	if i < 0 {
 		return t, fmt.Errorf("the network has no tag %s: declare it with a line such as %q, by itself or in the policy, "+
-			"and rootctl network rules set", name, "tag "+name+" is "+value)
+			"and rootctl network policy set", name, "tag "+name+" is "+value)
 	}
 	t.ID = n.Tags[i].ID
 	parts := strings.Split(value, ",")

@@ -55,7 +55,7 @@ type PeerPlace struct {
 // PlaceSize is the side of a square on the map, in degrees.
 const PlaceSize = 3
 
-var peerPlaces = plain("GET /v1/peers-places", "locate devices", "Number of devices by location and member", PeerMapper.PeerPlaces)
+var peerPlaces = plain("GET /v1/peers-places", "locate devices", "Number of devices by location and server", PeerMapper.PeerPlaces)
 
 func (c *Client) PeerPlaces(ctx context.Context) (*PeerPlaces, error) {
 	return peerPlaces.do(ctx, c, &none{})

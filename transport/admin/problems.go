@@ -44,7 +44,7 @@ const (
 // level 5. Later ones send [Status.ProblemList], which is complete.
 func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	if m.Leader != "" && !m.Quorum {
-		all = append(all, Problem{ID: "quorum", Bad: true, Text: "The leader does not hear from most members. Devices are served, but nothing can be changed. Start the members that are down."})
+		all = append(all, Problem{ID: "quorum", Bad: true, Text: "The leader does not hear from most servers. Devices are served, but nothing can be changed. Start the servers that are down."})
 	}
 	for i := range m.Members {
 		if p := m.Members[i].problem(); p.ID != "" {
@@ -69,7 +69,7 @@ func Problems(s *Status, m *Members, b *Backups) (all []Problem) {
 	switch {
 	case b.Last == nil && len(s.Backups) > 0: // they say so
 	case b.Last == nil:
-		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all members are lost, every device must be changed by hand.", Command: "rootctl backup save /backup/alice.rootd --passphrase-file FILE"})
+		all = append(all, Problem{ID: "backup", Text: "There is no backup. If all servers are lost, every device must be changed by hand.", Command: "rootctl backup save /backup/alice.rootd --passphrase-file FILE"})
 	case !b.KeySafe && b.PlanetKey != "":
 		all = append(all, Problem{ID: "planet-key", Text: "No backup holds the key that signs the planet.", Command: "rootctl planet key status"})
 	}
@@ -104,10 +104,10 @@ func (m *Member) problem() Problem {
 	p := Problem{Member: m.Name, Heard: m.LastReport}
 	switch {
 	case m.LogGone:
-		p.ID, p.Bad, p.Text, p.Command = ProblemLogGone, true, m.Name+" has lost its log, and waits to start with an empty one.", "rootctl member readmit "+m.Name
+		p.ID, p.Bad, p.Text, p.Command = ProblemLogGone, true, m.Name+" has lost its log, and waits to start with an empty one.", "rootctl server readmit "+m.Name
 	case m.Status == StatusDown:
 		p.ID, p.Bad, p.Command = ProblemDown, true, "systemctl start rootd"
-		p.Text = m.Name + " is down. Its devices move to other members. Start it again; remove it only if it will not come back."
+		p.Text = m.Name + " is down. Its devices move to other servers. Start it again; remove it only if it will not come back."
 	case m.Status == StatusSuspect:
 		p.ID, p.Bad, p.Text = "silent", true, m.Name+" is silent."
 	case m.Status == StatusJoining:
@@ -115,7 +115,7 @@ func (m *Member) problem() Problem {
 	case len(m.Unreached) > 0:
 		p.ID, p.Bad, p.Text = "unreached", true, Sentence(UnreachedText(m.Name, m.Unreached))
 	case m.Drain == DrainDraining:
-		p.ID, p.Text, p.Command = ProblemDrained, m.Name+" takes no devices, because it was drained.", "rootctl member undrain "+m.Name
+		p.ID, p.Text, p.Command = ProblemDrained, m.Name+" takes no devices, because it was drained.", "rootctl server undrain "+m.Name
 	}
 	return p
 }
@@ -129,7 +129,7 @@ func UnreachedText(member string, endpoints []netip.AddrPort) string {
 			ports = append(ports, port)
 		}
 	}
-	return fmt.Sprintf("devices cannot reach member %s at %s: open UDP port %s in its firewall, in both directions",
+	return fmt.Sprintf("devices cannot reach server %s at %s: open UDP port %s in its firewall, in both directions",
 		member, strings.Join(where, " and "), strings.Join(ports, " and "))
 }
 

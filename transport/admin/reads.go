@@ -133,6 +133,6 @@ func hungUp(err error) bool {
 func (s *Stale) refusal() *Error {
 	return &Error{
 		Status: http.StatusServiceUnavailable, What: "cannot decide about a change", Why: s.String(),
-		Hint: "use another member, or start voters until most of them run; if they are lost: rootctl recover, on the last survivor",
+		Hint: "use another server, or start voters until most of them run; if they are lost: rootctl recover, on the last survivor",
 	}
 }

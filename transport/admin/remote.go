@@ -77,10 +77,10 @@ func (s *Server) RunRemote(ctx context.Context, l net.Listener, identify func(ne
 		what := r.Method + " " + r.URL.Path
 		switch {
 		case !ok:
-			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "this certificate does not belong to an operator, or was revoked", Hint: "create one on a member: rootctl operator create"})
+			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "this certificate does not belong to an operator, or was revoked", Hint: "create one on a server: rootctl operator create"})
 			return
 		case caller.ReadOnly && !OnlyReads(r):
-			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "operator " + caller.Name + " has read-only access", Hint: "create one with write access on a member: rootctl operator create, without --read-only"})
+			s.fail(w, &Error{Status: http.StatusForbidden, What: what, Why: "operator " + caller.Name + " has read-only access", Hint: "create one with write access on a server: rootctl operator create, without --read-only"})
 			return
 		case !OnlyReads(r):
 			s.log.Info("change requested by an operator", "name", caller.Name, "source", r.RemoteAddr, "request", what)
@@ -125,14 +125,14 @@ func NewRemoteClient(address string, dial func(context.Context) (net.Conn, error
 
 // unreachableRemote explains why a member on another machine does not answer.
 func (c *Client) unreachableRemote(err error) error {
-	e := &Error{What: "cannot reach the member at " + c.socket, Why: err.Error(), Hint: "check that it runs, and that TCP port " + portOf(c.socket) + " is open from here; or use another member"}
+	e := &Error{What: "cannot reach the server at " + c.socket, Why: err.Error(), Hint: "check that it runs, and that TCP port " + portOf(c.socket) + " is open from here; or use another server"}
 	if u, ok := err.(*url.Error); ok { //nolint:errorlint // it is always the outermost
 		e.Why = u.Err.Error()
 	}
 	if p, ok := errors.AsType[*pki.Error](err); ok {
 		e.Hint = cmp.Or(p.Hint, e.Hint)
 	} else if errors.Is(err, mux.ErrNotServed) {
-		e.Hint = "that member may run an older version of rootd"
+		e.Hint = "that server may run an older version of rootd"
 	}
 	return e
 }

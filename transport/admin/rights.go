@@ -78,7 +78,7 @@ func (r *Rights) PermitTargets(old, next *NetworkSettings) error {
 	allowed := old.targets()
 	for _, t := range next.targets() {
 		if !slices.Contains(allowed, t) {
-			return r.PermitRole(ConsoleEverything, "a new forward or resolver, to which members would connect,")
+			return r.PermitRole(ConsoleEverything, "a new forward or resolver, to which servers would connect,")
 		}
 	}
 	return nil

@@ -136,7 +136,7 @@ type worldFile struct {
 }
 
 var (
-	status        = plain("GET /v1/status", "status", "The state of the member", Source.Status)
+	status        = plain("GET /v1/status", "status", "The state of the server", Source.Status)
 	peers         = stream("GET /v1/peers", "list devices", "Devices in the log", "lines `{\"peer\": Peer}`, at the end `{\"end\": {\"count\": N}}` or `{\"error\": Error}`", servePeers)
 	peer          = value("GET /v1/peers/{address}", "device {address}", "One device, and its paths", Source.Peer)
 	planet        = plain("GET /v1/planet", "planet", "The current planet", Source.Planet)

@@ -100,7 +100,7 @@ func (n *Network) ServiceText(s *NetworkService) string {
 		parts = append(parts, "(tags "+n.ServiceTagsText()+")")
 	}
 	for _, to := range s.Down {
-		parts = append(parts, "(this member does not reach "+to+")")
+		parts = append(parts, "(this server does not reach "+to+")")
 	}
 	return strings.Join(parts, " ")
 }
@@ -125,7 +125,7 @@ func ParseForward(text string) ([]ServiceForward, error) {
 		rest += "/" + last
 	}
 	if at && member == "" {
-		return refuse("the name of a member is missing after @")
+		return refuse("the name of a server is missing after @")
 	}
 	if scheme, host, ok := strings.Cut(rest, "://"); ok {
 		return refuse("write an address and a port, such as %s, without %s://", withoutScheme(scheme, host), scheme)
@@ -146,7 +146,7 @@ func ParseForward(text string) ([]ServiceForward, error) {
 	if own {
 		if f.Port, err = parsePort(front); err != nil {
 			if m, port, ok := strings.Cut(front, ":"); ok {
-				return refuse("write the member at the end: %s=%s@%s", port, target, m)
+				return refuse("write the server at the end: %s=%s@%s", port, target, m)
 			}
 			return refuse("%s", err)
 		}
@@ -193,7 +193,7 @@ func parseTarget(text string) (to string, port uint16, err error) {
 		return fail("the port is missing, as in %s", netip.AddrPortFrom(ip, 443))
 	}
 	if _, err := parsePort(text); err == nil {
-		return fail("the address is missing: write 127.0.0.1:%s for a program on every member", text)
+		return fail("the address is missing: write 127.0.0.1:%s for a program on every server", text)
 	}
 	i := strings.LastIndexByte(text, ':')
 	if i < 0 && isHost(text) {
@@ -207,7 +207,7 @@ func parseTarget(text string) (to string, port uint16, err error) {
 		return "", 0, err
 	}
 	if host == "" || host == "*" {
-		return fail("the address is missing: write 127.0.0.1:%d for a program on every member", port)
+		return fail("the address is missing: write 127.0.0.1:%d for a program on every server", port)
 	}
 	if a, err := netip.ParseAddrPort(text); err == nil {
 		if a.Addr().IsUnspecified() || a.Addr().IsMulticast() {

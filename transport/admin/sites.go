@@ -46,8 +46,8 @@ type siteChange struct {
 	Site   string `query:"site"`
 }
 
-var setSite = declare("PUT /v1/members/{member}/site", "set the site of member {member}",
-	"Name the site of a member; without a name, the round trips decide",
+var setSite = declare("PUT /v1/members/{member}/site", "set the site of server {member}",
+	"Name the site of a server; without a name, the round trips decide",
 	func(s SiteNamer, ctx context.Context, q *siteChange) (*Member, error) {
 		return s.SetSite(ctx, q.Member, q.Site)
 	})

@@ -37,7 +37,7 @@ func (s *Stale) String() string {
 	if s.AtLeast {
 		age = "more than " + (time.Duration(s.Seconds) * time.Second).String()
 	}
-	return "no quorum has confirmed the state of this member, so it may be " + age + " old"
+	return "no quorum has confirmed the state of this server, so it may be " + age + " old"
 }
 
 // SetHeader marks an answer. A nil Stale does nothing.

@@ -154,12 +154,12 @@ type explainRequest struct {
 }
 
 var (
-	explain = declare("GET /v1/explain/{peer}", "explain {peer}", "Why a device, or a new one at an IP address, is at its member",
+	explain = declare("GET /v1/explain/{peer}", "explain {peer}", "Why a device, or a new one at an IP address, is at its server",
 		func(s Steering, ctx context.Context, q *explainRequest) (*Explanations, error) {
 			return s.Explain(ctx, q.Peer, q.Member)
 		})
-	roundTrips    = value("GET /v1/rtt", "list round trips", "Measured round trips, by area and member", Steering.RoundTrips)
-	steeringStats = plain("GET /v1/steering", "steering", "Decisions of each member since it started", Steering.SteeringStats)
+	roundTrips    = value("GET /v1/rtt", "list round trips", "Measured round trips, by area and server", Steering.RoundTrips)
+	steeringStats = plain("GET /v1/steering", "steering", "Decisions of each server since it started", Steering.SteeringStats)
 )
 
 func (c *Client) Explain(ctx context.Context, who, member string) (*Explanations, error) {
@@ -227,7 +227,7 @@ type geoQuery struct {
 }
 
 var (
-	geoStatus = plain("GET /v1/geo", "geo status", "Geo databases and positions of the members", Geo.GeoStatus)
+	geoStatus = plain("GET /v1/geo", "geo status", "Geo databases and positions of the servers", Geo.GeoStatus)
 	geoLookup = declare("GET /v1/geo/lookup/{ip}", "locate {ip}", "The location of an address, and its source",
 		func(s Geo, ctx context.Context, q *geoQuery) (*GeoPlace, error) {
 			return s.GeoLookup(ctx, q.IP, q.Member)

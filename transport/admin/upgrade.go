@@ -138,14 +138,14 @@ type programUpload struct {
 }
 
 var (
-	addProgram = declare("PUT /v1/programs", "add program", "Store a signed program at this member",
+	addProgram = declare("PUT /v1/programs", "add program", "Store a signed program at this server",
 		func(s Upgrades, ctx context.Context, q *programUpload) (*ProgramFile, error) {
 			return s.AddProgram(ctx, q.File, q.Signature)
 		}).dependsOn(ownState)
 	beginUpgrade = declare("POST /v1/upgrade", "begin operation", "Plan or begin an upgrade, rollback or restart that the cluster performs",
 		Upgrades.BeginUpgrade).dependsOn(ownState).limit(64 << 10)
-	upgradeStatus = plain("GET /v1/upgrade", "upgrade status", "The program of each member, and its last turn", Upgrades.UpgradeStatus)
-	reload        = value("POST /v1/reload", "reload", "Give this member a turn; repeat until it is done", Upgrades.Reload).dependsOn(ownState)
+	upgradeStatus = plain("GET /v1/upgrade", "upgrade status", "The program of each server, and its last turn", Upgrades.UpgradeStatus)
+	reload        = value("POST /v1/reload", "reload", "Give this server a turn; repeat until it is done", Upgrades.Reload).dependsOn(ownState)
 )
 
 // AddProgram implements [Upgrades].

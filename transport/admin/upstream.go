@@ -105,7 +105,7 @@ func (d *UpstreamDevice) Path() string {
 }
 
 var (
-	getUpstream = plain("GET /v1/upstream", "show the upstream", "The foreign planet, its roots, and the member that speaks to them",
+	getUpstream = plain("GET /v1/upstream", "show the upstream", "The foreign planet, its roots, and the server that speaks to them",
 		Upstreams.Upstream)
 	setUpstream = declare("PUT /v1/upstream", "set the upstream",
 		"Set the upstream to a foreign planet, or turn forwarding or the relay on or off", Upstreams.SetUpstream).limit(16 << 10)

@@ -19,7 +19,7 @@ type weightChange struct {
 	Percent int    `query:"percent"`
 }
 
-var setWeight = declare("PUT /v1/members/{member}/weight", "set the weight of member {member}", "Make steering like a member more or less",
+var setWeight = declare("PUT /v1/members/{member}/weight", "set the weight of server {member}", "Make steering like a server more or less",
 	func(s Weights, ctx context.Context, q *weightChange) (*Member, error) {
 		return s.SetWeight(ctx, q.Member, q.Percent)
 	})

@@ -82,7 +82,7 @@ func onDevice(run func(*request, *admin.Network, *admin.Device) (string, error))
 }
 
 func authorizeFor(q *request, n *admin.Network, d *admin.Device) (string, error) {
-	seconds, err := readSeconds(q.PostForm, "for")
+	seconds, err := readAccessEnd(q.PostForm, "for")
 	if err != nil {
 		return "", badInput(err)
 	}

@@ -58,7 +58,7 @@ func readSelectionFields(form url.Values, n *admin.Network, c *admin.DeviceChang
 		c.Mark(&c.Add)
 	}
 	if given("for") {
-		c.ForSeconds, forErr = readSeconds(form, "for")
+		c.ForSeconds, forErr = readAccessEnd(form, "for")
 		c.Mark(&c.ForSeconds)
 	}
 	if given("watch") {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -73,6 +74,12 @@ func readNumber(form url.Values, field, what string, bits int) (uint64, error) {
 
 func readSeconds(form url.Values, field string) (uint32, error) {
 	seconds, err := admin.ParseSeconds(form.Get(field))
+	return seconds, inField(field, err)
+}
+
+// readAccessEnd also takes a date, which ends at midnight in UTC.
+func readAccessEnd(form url.Values, field string) (uint32, error) {
+	seconds, err := admin.ParseAccessEnd(form.Get(field), time.Now().UTC())
 	return seconds, inField(field, err)
 }
 

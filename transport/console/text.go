@@ -6,10 +6,10 @@ import (
 	"net/url"
 	"reflect"
 	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -118,44 +118,11 @@ func left(end time.Time) string {
 	return ago(end)
 }
 
-// span returns a duration with its largest unit.
-func span(d time.Duration) string {
-	switch {
-	case d < time.Minute:
-		return fmt.Sprintf("%d s", int(d.Seconds()))
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%d min", int(d.Minutes()))
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%d h", int(d.Hours()))
-	}
-	return fmt.Sprintf("%d days", int(d.Hours()/24))
-}
-
-// count formats a number with thousands separators.
-func count[N int | uint32 | uint64](n N) string {
-	s := strconv.FormatUint(uint64(max(0, n)), 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "\u202f" + s[i:]
-	}
-	return s
-}
-
-func plural(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return count(n) + " " + many
-}
-
-func size(n uint64) string {
-	for _, unit := range []string{"B", "KB", "MB", "GB"} {
-		if n < 1000 {
-			return fmt.Sprintf("%d %s", n, unit)
-		}
-		n /= 1000
-	}
-	return fmt.Sprintf("%d TB", n)
-}
+// Short names for the formats that most pages use.
+func span(d time.Duration) string           { return human.RoughSpan(d) }
+func count[N human.Integer](n N) string     { return human.Count(n) }
+func plural(n int, one, many string) string { return human.Plural(n, one, many) }
+func size(n uint64) string                  { return human.Bytes(n) }
 
 // percent rounds down, so that 100 % means all.
 func percent(part, whole int) int {

@@ -75,7 +75,7 @@ func networkRecord(n *admin.Network) object {
 	}
 	m["rules"], m["tags"], m["capabilities"], m["rulesSource"] = n.Rules, tags, capabilities, n.RulesSource
 	if n.Policy != "" {
-		m["rulesSource"] = "# This network has a policy, which front ends cannot change: rootctl network rules show prints it.\n"
+		m["rulesSource"] = "# This network has a policy, which front ends cannot change: rootctl network policy show prints it.\n"
 	}
 	if m["remoteTraceTarget"], m["remoteTraceLevel"] = nil, n.TraceLevel; n.TraceTarget != 0 {
 		m["remoteTraceTarget"] = n.TraceTarget

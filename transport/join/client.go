@@ -116,18 +116,18 @@ func explain(address string, err error) *Refusal {
 	switch {
 	case errors.Is(err, pki.ErrUntrusted), errors.Is(err, pki.ErrBroken):
 		r.Code = CodeCluster
-		r.Why = fmt.Sprintf("%s is not a member of the token's cluster; nothing secret was sent: %v", address, err)
+		r.Why = fmt.Sprintf("%s is not a server of the token's cluster; nothing secret was sent: %v", address, err)
 		r.Fix = "check the address, and make a new token: this one belongs to another cluster, or is older than a rotation of the CA"
 	case errors.Is(err, pki.ErrExpired), errors.Is(err, pki.ErrNotYetValid):
 		r.Code = CodeClock
-		r.Fix = "set this machine's clock (timedatectl set-ntp true); if it is right, rootctl status on a member names the cause"
+		r.Fix = "set this machine's clock (timedatectl set-ntp true); if it is right, rootctl status on a server names the cause"
 	case errors.Is(err, mux.ErrNotServed):
-		r.Fix = "that rootd does not accept new members (yet): check that it is up and has the same version"
+		r.Fix = "that rootd does not accept new servers (yet): check that it is up and has the same version"
 	case errors.Is(err, mux.ErrBusy):
 		r.Fix = "try again in a moment"
 	case errors.Is(err, errOffer):
 		r.Code = CodeInternal
-		r.Fix = "nothing was written; check that all members run the same version"
+		r.Fix = "nothing was written; check that all servers run the same version"
 	default:
 		if _, ok := errors.AsType[*mux.DialError](err); ok {
 			r.Fix = "is rootd running there, and is its cluster port (TCP) open for this machine?"
@@ -219,7 +219,7 @@ func (o *Options) hello() ([]byte, error) {
 }
 
 // errOffer is wrapped by errors about an inconsistent offer.
-var errOffer = errors.New("the member's offer cannot be used")
+var errOffer = errors.New("the server's offer cannot be used")
 
 // readOffer reads an offer and verifies that its parts belong together and to this machine.
 func (o *Options) readOffer(r *Result, ca *pki.Bundle, body []byte) error {

@@ -53,8 +53,8 @@ func (t PortTest) Refusal() *Refusal {
 	return &Refusal{
 		Code: CodeUnreachable, Forceable: true,
 		Why: fmt.Sprintf("%s cannot connect to the cluster port %s: %s", t.From, t.Address, t.Why),
-		Fix: fmt.Sprintf("open TCP and UDP port %s between all members, in both directions; "+
-			"if a member has just failed, wait until rootctl status shows it as down; --force overrides this", port),
+		Fix: fmt.Sprintf("open TCP and UDP port %s between all servers, in both directions; "+
+			"if a server has just failed, wait until rootctl status shows it as down; --force overrides this", port),
 	}
 }
 

@@ -85,8 +85,8 @@ func dialHint(addresses []string, err error) string {
 		if slices.ContainsFunc(addresses, isIPv6) {
 			lacks, other = other, lacks
 		}
-		return fmt.Sprintf("this machine has no %s route to the cluster. If it has only %s, give each member an %[2]s endpoint, and make "+
-			"a new token on a member that has neither cluster.address nor a single address in cluster.listen", lacks, other)
+		return fmt.Sprintf("this machine has no %s route to the cluster. If it has only %s, give each server an %[2]s endpoint, and make "+
+			"a new token on a server that has neither cluster.address nor a single address in cluster.listen", lacks, other)
 	}
 	isPublic := func(address string) bool {
 		at, err := netip.ParseAddrPort(address)
@@ -94,7 +94,7 @@ func dialHint(addresses []string, err error) string {
 	}
 	timeout, ok := errors.AsType[net.Error](err)
 	if silent := ok && timeout.Timeout(); silent && !slices.ContainsFunc(addresses, isPublic) {
-		return "the token has only private addresses. If this machine is in another network, set cluster.address on that member to its " +
+		return "the token has only private addresses. If this machine is in another network, set cluster.address on that server to its " +
 			"public address, restart it, and make a new token. Otherwise open its cluster port (TCP) for this machine"
 	}
 	return "is rootd running there, and is its cluster port (TCP) open for this machine?"

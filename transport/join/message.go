@@ -151,7 +151,7 @@ func DecodeOffer(b []byte) (*Offer, error) {
 
 // String returns a description without secrets.
 func (o *Offer) String() string {
-	return fmt.Sprintf("offer to be member %d of cluster %v", o.Member, o.Cluster)
+	return fmt.Sprintf("offer to be server %d of cluster %v", o.Member, o.Cluster)
 }
 
 // Code is the machine-readable reason for a refusal. Values are never reused.

@@ -142,7 +142,7 @@ func refuse(log *slog.Logger, out *answers, err error) error {
 	r, ok := errors.AsType[*Refusal](err)
 	if !ok {
 		log.Error("join failed", "error", err)
-		r = &Refusal{Code: CodeInternal, Why: "internal error at the member", Fix: "see its log; then run the same command again"}
+		r = &Refusal{Code: CodeInternal, Why: "internal error at the server", Fix: "see its log; then run the same command again"}
 	} else {
 		log.Warn("join refused", "reason", r.Why)
 	}
@@ -167,10 +167,10 @@ func parseRequest(k kind, body []byte, from net.Addr) (*Request, *Refusal) {
 		return bad("%v", err)
 	}
 	if !ValidName(h.Name) {
-		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("member name %q is invalid", input.Clip(h.Name)), Fix: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
+		return nil, &Refusal{Code: CodeName, Why: fmt.Sprintf("server name %q is invalid", input.Clip(h.Name)), Fix: "up to 63 letters, digits, dots and dashes, beginning with a letter or digit: --name NAME"}
 	}
 	if err := CheckAddress(h.Address); err != nil {
-		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Fix: "give the address at which the other members reach this machine: --address HOST:PORT"}
+		return nil, &Refusal{Code: CodeAddress, Why: "cluster " + err.Error(), Fix: "give the address at which the other servers reach this machine: --address HOST:PORT"}
 	}
 	if len(h.Endpoints) > vl1.MaxEndpoints {
 		return nil, &Refusal{Code: CodeEndpoint, Why: fmt.Sprintf("%d endpoints, a planet holds at most %d per root", len(h.Endpoints), vl1.MaxEndpoints)}
@@ -209,7 +209,7 @@ func checkClock(theirs, ours time.Time) *Refusal {
 	}
 	return &Refusal{
 		Code: CodeClock, Why: fmt.Sprintf("the clock of this machine is %v %s the cluster's (%s)", skew.Abs().Round(time.Second), word, ours.UTC().Format("2006-01-02 15:04:05 MST")),
-		Fix: "set the clock of this machine, or those of the members if the cluster's time is the wrong one (timedatectl set-ntp true)",
+		Fix: "set the clock of this machine, or those of the servers if the cluster's time is the wrong one (timedatectl set-ntp true)",
 	}
 }
 
@@ -220,12 +220,12 @@ func (s *Server) checkVersion(r *Request) *Refusal {
 	case r.Feature < used:
 		return &Refusal{
 			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too old: it supports feature level %d, the cluster uses %d", input.Clip(r.Version), r.Feature, used),
-			Fix: "install the version of the other members on this machine",
+			Fix: "install the version of the other servers on this machine",
 		}
 	case r.Feature > known+1:
 		return &Refusal{
-			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it supports feature level %d, the members %d; a new member may be only one level ahead", input.Clip(r.Version), r.Feature, known),
-			Fix: "upgrade the members first, or install their version on this machine",
+			Code: CodeVersion, Why: fmt.Sprintf("rootd %s is too new: it supports feature level %d, the servers %d; a new server may be only one level ahead", input.Clip(r.Version), r.Feature, known),
+			Fix: "upgrade the servers first, or install their version on this machine",
 		}
 	}
 	return nil

@@ -92,8 +92,8 @@ func TestEpochs(t *testing.T) {
 			learns   bool
 		}{
 			{"new to old", second, first, pki.ErrSuperseded, "member 1 (m1) belongs to epoch 0 of the cluster, which is over", false},
-			{"old to new", first, second, pki.ErrSuperseded, "this member belongs to epoch 0 of the cluster, which is over: member 1 (m1) belongs to epoch 1.0700000000000000", true},
-			{"fork", second, fork, pki.ErrSuperseded, "this member belongs to epoch 1.0700000000000000", true},
+			{"old to new", first, second, pki.ErrSuperseded, "this server belongs to epoch 0 of the cluster, which is over: member 1 (m1) belongs to epoch 1.0700000000000000", true},
+			{"fork", second, fork, pki.ErrSuperseded, "this server belongs to epoch 1.0700000000000000", true},
 		} {
 			t.Run(string(proto)+" "+tc.name, func(t *testing.T) {
 				var learned met

@@ -22,19 +22,19 @@ type Key struct {
 func NewKey() (*Key, error) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
-		return nil, fmt.Errorf("make member key: %w", err)
+		return nil, fmt.Errorf("make server key: %w", err)
 	}
 	return &Key{Hide(key)}, nil
 }
 
 // ParseKey reads the result of [Key.PEM].
 func ParseKey(b []byte) (*Key, error) {
-	certs, key, err := parsePEM("member key", b)
+	certs, key, err := parsePEM("server key", b)
 	if err != nil {
 		return nil, err
 	}
 	if key == nil || len(certs) != 0 {
-		return nil, &Error{Err: ErrBroken, Why: "member key: want one private key and nothing else"}
+		return nil, &Error{Err: ErrBroken, Why: "server key: want one private key and nothing else"}
 	}
 	return &Key{Hide(key)}, nil
 }
@@ -68,18 +68,18 @@ type Credential struct {
 
 // NewCredential combines a key with the chain from [Authority.Sign] (PEM: certificate, CA).
 func NewCredential(k *Key, chain []byte) (*Credential, error) {
-	certs, key, err := parsePEM("member certificate", chain)
+	certs, key, err := parsePEM("server certificate", chain)
 	if err != nil {
 		return nil, err
 	}
 	if key != nil {
-		return nil, &Error{Err: ErrBroken, Why: "member certificate: holds a private key"}
+		return nil, &Error{Err: ErrBroken, Why: "server certificate: holds a private key"}
 	}
 	broken := func(why string) (*Credential, error) {
-		return nil, &Error{Err: ErrBroken, Why: "member certificate: " + why, Hint: "restore the file from a backup, or join again"}
+		return nil, &Error{Err: ErrBroken, Why: "server certificate: " + why, Hint: "restore the file from a backup, or join again"}
 	}
 	if len(certs) != 2 {
-		return broken(fmt.Sprintf("want two certificates, the member's and the CA's, got %d", len(certs)))
+		return broken(fmt.Sprintf("want two certificates, the server's and the CA's, got %d", len(certs)))
 	}
 	leaf, ca := certs[0], certs[1]
 	self, err := peerOf(leaf)
@@ -131,8 +131,8 @@ func (k *Keys) check() error {
 	if self := k.Credential.self; !k.Bundle.Has(self.CA) {
 		return &Error{
 			Err:  ErrUntrusted,
-			Why:  fmt.Sprintf("certificate of this member is signed by CA %s, which is not in the CA bundle", self.CA.Short()),
-			Hint: "if the CA was rotated while this member was away: join again with a new token",
+			Why:  fmt.Sprintf("certificate of this server is signed by CA %s, which is not in the CA bundle", self.CA.Short()),
+			Hint: "if the CA was rotated while this server was away: join again with a new token",
 		}
 	}
 	return nil

@@ -30,12 +30,12 @@ func (c *Credential) PEM() ([]byte, error) {
 //
 // Deprecated: Use [ParseKey] and [NewCredential].
 func ParseCredential(b []byte) (*Credential, error) {
-	certs, key, err := parsePEM("member certificate", b)
+	certs, key, err := parsePEM("server certificate", b)
 	if err != nil {
 		return nil, err
 	}
 	if key == nil {
-		return nil, &Error{Err: ErrBroken, Why: "member certificate: its private key is missing", Hint: "restore the file from a backup"}
+		return nil, &Error{Err: ErrBroken, Why: "server certificate: its private key is missing", Hint: "restore the file from a backup"}
 	}
 	var chain []byte
 	for _, cert := range certs {

@@ -73,14 +73,14 @@ func sameEpoch(own Epoch, p Peer) error {
 	case 1:
 		return &Error{
 			Err:  ErrSuperseded,
-			Why:  fmt.Sprintf("this member belongs to epoch %v of the cluster, which is over: %v belongs to epoch %v", own, p, p.Epoch),
-			Hint: "the cluster was restored: stop this member, move its data directory away, join again with a new token",
+			Why:  fmt.Sprintf("this server belongs to epoch %v of the cluster, which is over: %v belongs to epoch %v", own, p, p.Epoch),
+			Hint: "the cluster was restored: stop this server, move its data directory away, join again with a new token",
 		}
 	case -1:
 		return &Error{
 			Err:  ErrSuperseded,
 			Why:  fmt.Sprintf("%v belongs to epoch %v of the cluster, which is over: this is epoch %v", p, p.Epoch, own),
-			Hint: "the cluster was restored: stop that member, move its data directory away, join again with a new token",
+			Hint: "the cluster was restored: stop that server, move its data directory away, join again with a new token",
 		}
 	}
 	return nil

@@ -21,7 +21,7 @@ const (
 
 const (
 	operatorPath = "/operator/"
-	hintNewPass  = "make a new one on a member: rootctl operator create"
+	hintNewPass  = "make a new one on a server: rootctl operator create"
 )
 
 // operatorURI returns the identifier in an operator's certificate: rootd://CLUSTER/operator/NAME.
@@ -164,7 +164,7 @@ func (p *Pass) VerifyMember(chain []*x509.Certificate, now time.Time) (Peer, err
 	}
 	peer, err := verify(p.bundle, chain, now)
 	if e, ok := errors.AsType[*Error](err); ok && errors.Is(e, ErrUntrusted) {
-		e.Hint = "is it a member of this cluster? If its CA was rotated, make a new certificate: rootctl operator create"
+		e.Hint = "is it a server of this cluster? If its CA was rotated, make a new certificate: rootctl operator create"
 	}
 	return peer, err
 }

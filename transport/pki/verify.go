@@ -175,7 +175,7 @@ func verifyAs(b *Bundle, chain []*x509.Certificate, now time.Time, read func(*x5
 func expired(who string, end, now time.Time) *Error {
 	return &Error{
 		Err: ErrExpired, Why: fmt.Sprintf("certificate of %s expired at %s, the local time is %s", who, stamp(end), stamp(now)),
-		Hint: "check the clocks of both machines; a member that was away for too long joins again with a new token",
+		Hint: "check the clocks of both machines; a server that was away for too long joins again with a new token",
 	}
 }
 
@@ -190,7 +190,7 @@ var (
 	// ErrNotYetValid: the certificate is not valid yet, or this machine's clock is behind.
 	ErrNotYetValid = errors.New("certificate not yet valid")
 	// ErrNotAdmitted: a valid certificate of a removed member.
-	ErrNotAdmitted = errors.New("member not admitted")
+	ErrNotAdmitted = errors.New("server not admitted")
 	// ErrSuperseded: one of the two members belongs to an old epoch of the cluster: see [Epoch].
 	ErrSuperseded = errors.New("epoch is over")
 	// ErrBroken: a file or received data has invalid content.

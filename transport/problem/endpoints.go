@@ -3,7 +3,7 @@ package problem
 // Problems between devices and the members.
 var (
 	EndpointUnreached = declare(Kind{
-		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a member",
+		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a server",
 		Fix:  "Open the UDP port in the firewalls of the machine and of its provider.",
 		Page: "servers.md#a-server-that-devices-cannot-reach", Group: "unreached",
 	})
@@ -23,7 +23,7 @@ var (
 		Page: "planet.md#drop-an-endpoint", Local: true,
 	})
 	EndpointUnserved = declare(Kind{
-		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this member",
+		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this server",
 		Fix:  "Correct listen or cluster.listen, and restart rootd.",
 		Page: "ports.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
@@ -38,24 +38,24 @@ var (
 		Page: "ports.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	CannotRelay = declare(Kind{
-		Code: "cannot-relay", Severity: Warning, Title: "This member cannot relay to all devices",
+		Code: "cannot-relay", Severity: Warning, Title: "This server cannot relay to all devices",
 		Fix:  "Check its network and its firewall.",
 		Page: "steering.md#when-one-path-breaks", Local: true,
 		PartOf: []*Kind{NoLeader},
 	})
 	MemberOverloaded = declare(Kind{
-		Code: "member-overloaded", Severity: Warning, Title: "This member cannot keep up with its packets",
-		Fix:  "Give it more CPU time, or add a member.",
+		Code: "member-overloaded", Severity: Warning, Title: "This server cannot keep up with its packets",
+		Fix:  "Give it more CPU time, or add a server.",
 		Page: "scaling.md#when-a-member-is-overloaded", Local: true, WithoutState: true,
 	})
 	StandbysMissing = declare(Kind{
 		Code: "standbys-missing", Severity: Warning, Title: "Many devices would fail over slowly",
-		Fix:  "Raise peers.max_sessions at the other members, check that devices reach them, or add a second cluster.",
+		Fix:  "Raise peers.max_sessions at the other servers, check that devices reach them, or add a second cluster.",
 		Page: "scaling.md#several-servers", Local: true,
 	})
 	NoHeadroom = declare(Kind{
-		Code: "no-headroom", Severity: Warning, Title: "The other members could not carry the busiest one",
-		Fix:  "Add a member, or give the members more cores.",
+		Code: "no-headroom", Severity: Warning, Title: "The other servers could not carry the busiest one",
+		Fix:  "Add a server, or give the servers more cores.",
 		Page: "scaling.md#several-servers",
 	})
 	DeviceTableFull = declare(Kind{
@@ -78,18 +78,18 @@ var (
 		Page: "planet.md#make-it", Fields: StatusProblems,
 	})
 	PlanetLacksMember = declare(Kind{
-		Code: "planet-lacks-member", Severity: Warning, Title: "The planet lacks this member",
+		Code: "planet-lacks-member", Severity: Warning, Title: "The planet lacks this server",
 		Fix:  "Prepare, sign and publish a new planet with rootctl planet.",
 		Page: "planet.md#change-it", Local: true, Fields: StatusProblems,
 	})
 	PlanetKeyMissing = declare(Kind{
 		Code: "planet-key-missing", Severity: Warning, Title: "The key that signs the planet is missing",
-		Fix:  "Copy planet.key back from another member or from a backup.",
+		Fix:  "Copy planet.key back from another server or from a backup.",
 		Page: "planet.md#keep-the-key", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	PlanetKeyUnsaved = declare(Kind{
 		Code: "planet-key-unsaved", Severity: Warning, Title: "No backup has the key that signs the planet",
-		Fix:  "Make a backup with secrets on a member that has the key. rootctl planet key status shows the last one.",
+		Fix:  "Make a backup with secrets on a server that has the key. rootctl planet key status shows the last one.",
 		Page: "planet.md#keep-the-key", Group: "planet-key",
 	})
 )

@@ -3,42 +3,42 @@ package problem
 // Problems of the members of a cluster. If one is about a single member, its subject is that member's name.
 var (
 	MemberDown = declare(Kind{
-		Code: "member-down", Severity: Critical, Title: "A member is down",
+		Code: "member-down", Severity: Critical, Title: "A server is down",
 		Fix:  "Run sudo systemctl start rootd on it. Remove it only if it will not come back.",
 		Page: "servers.md#replace-a-dead-server", Event: EventMemberDown, Group: "down",
 		PartOf:     []*Kind{NoLeader},
 		PartOfSame: []*Kind{MemberRepairing, MemberLogLost, DataDirectoryOld},
 	})
 	MemberSilent = declare(Kind{
-		Code: "member-silent", Severity: Critical, Title: "A member is silent",
-		Fix:  "Check that it runs, and that the other members reach its cluster port.",
+		Code: "member-silent", Severity: Critical, Title: "A server is silent",
+		Fix:  "Check that it runs, and that the other servers reach its cluster port.",
 		Page: "steering.md#failover", Group: "silent",
 		PartOf:     []*Kind{NoLeader},
 		PartOfSame: []*Kind{MemberRepairing, MemberLogLost, DataDirectoryOld},
 	})
 	MemberUnstarted = declare(Kind{
-		Code: "member-unstarted", Severity: Warning, Title: "A member was never started",
+		Code: "member-unstarted", Severity: Warning, Title: "A server was never started",
 		Fix:  "Run sudo systemctl start rootd on it, or remove it.",
 		Page: "servers.md#add-a-server", Group: "unstarted",
 	})
 	MemberDrained = declare(Kind{
-		Code: "member-drained", Severity: Warning, Title: "A member is drained",
-		Fix:  "When its maintenance is over, run rootctl member undrain NAME.",
+		Code: "member-drained", Severity: Warning, Title: "A server is drained",
+		Fix:  "When its maintenance is over, run rootctl server undrain NAME.",
 		Page: "servers.md#stop-or-drain-a-server", Group: "drained",
 	})
 	TwoVoters = declare(Kind{
-		Code: "two-voters", Severity: Warning, Title: "Only two members vote",
+		Code: "two-voters", Severity: Warning, Title: "Only two servers vote",
 		Fix:    "Add a third voter.",
 		Page:   "servers.md#who-votes-and-who-leads",
 		PartOf: []*Kind{NoLeader},
 	})
 	NameTaken = declare(Kind{
 		Code: "name-taken", Severity: Warning, Title: "The configured name is not in use",
-		Fix:  "Choose a name that no other member has, and restart rootd.",
+		Fix:  "Choose a name that no other server has, and restart rootd.",
 		Page: "servers.md#give-a-server-a-new-address-or-name", Local: true, Fields: StatusProblems,
 	})
 	ReturnFileUnwritable = declare(Kind{
-		Code: "return-file-unwritable", Severity: Warning, Title: "This member could not return after a loss",
+		Code: "return-file-unwritable", Severity: Warning, Title: "This server could not return after a loss",
 		Fix:  "Make the directory of join.return_file writable for rootd.",
 		Page: "containers.md#a-lost-volume", Local: true, WithoutState: true,
 	})
@@ -47,19 +47,19 @@ var (
 // Problems of the connections between members.
 var (
 	ClusterPortClosed = declare(Kind{
-		Code: "cluster-port-closed", Severity: Critical, Title: "Other members cannot connect to this one",
+		Code: "cluster-port-closed", Severity: Critical, Title: "Other servers cannot connect to this one",
 		Fix:  "Open the cluster port for TCP and UDP, or correct cluster.address.",
 		Page: "ports.md", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	MembersNotFound = declare(Kind{
-		Code: "members-not-found", Severity: Warning, Title: "Other members do not answer",
+		Code: "members-not-found", Severity: Warning, Title: "Other servers do not answer",
 		Fix:  "Start them. If they have new addresses, set cluster.peers.",
 		Page: "servers.md#give-a-server-a-new-address-or-name", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOf: []*Kind{NoLeader, CatchingUp},
 	})
 	LinkBlocked = declare(Kind{
-		Code: "link-blocked", Severity: Warning, Title: "UDP between members is blocked",
-		Fix:  "Open the cluster port for UDP on both members.",
+		Code: "link-blocked", Severity: Warning, Title: "UDP between servers is blocked",
+		Fix:  "Open the cluster port for UDP on both servers.",
 		Page: "ports.md", Local: true, WithoutState: true, Fields: StatusProblems,
 		PartOfSame: []*Kind{MemberDown, MemberSilent},
 	})
@@ -69,18 +69,18 @@ var (
 		Page: "security.md#rotate-the-ca", Fields: StatusProblems,
 	})
 	MemberCertificate = declare(Kind{
-		Code: "member-certificate", Severity: Warning, Title: "This member's certificate is not renewed",
-		Fix:  "Start a member that has the key of the CA, or copy that key to this member.",
+		Code: "member-certificate", Severity: Warning, Title: "This server's certificate is not renewed",
+		Fix:  "Start a server that has the key of the CA, or copy that key to this server.",
 		Page: "security.md#certificates-of-servers", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	ClockWrong = declare(Kind{
-		Code: "clock-wrong", Severity: Warning, Title: "The clock of a member is wrong",
+		Code: "clock-wrong", Severity: Warning, Title: "The clock of a server is wrong",
 		Fix:  "Turn on time synchronization on that machine.",
 		Page: "troubleshooting.md#clocks", Fields: StatusProblems,
 	})
 	ClusterTimeAhead = declare(Kind{
 		Code: "cluster-time-ahead", Severity: Warning, Title: "The cluster's time is ahead",
-		Fix:  "If the clocks of the members are right, run rootctl upgrade finalize.",
+		Fix:  "If the clocks of the servers are right, run rootctl upgrade finalize.",
 		Page: "troubleshooting.md#clocks", Fields: StatusProblems,
 	})
 )

@@ -38,7 +38,7 @@ var (
 	})
 	PolicyOutdated = declare(Kind{
 		Code: "policy-outdated", Severity: Warning, Title: "A stored policy may allow more than it says",
-		Fix:  "Correct the line, and save the policy again with rootctl network rules set.",
+		Fix:  "Correct the line, and save the policy again with rootctl network policy set.",
 		Page: "internals/earlier-builds.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
 		more: "more outdated lines of policies: %s; rootctl network show NETWORK lists them",
 	})
@@ -84,8 +84,8 @@ var (
 	})
 	ServiceTargetDown = declare(Kind{
 		Code: "service-target-down", Severity: Warning, Title: "The target of a service does not answer",
-		Fix:  "Start the server, and let this member reach it.",
+		Fix:  "Start the target, and let this server reach it.",
 		Page: "services.md#forward-to-a-server", Local: true, Fields: StatusTargets, Group: "target",
-		more: "more targets of services that this member does not reach: %s",
+		more: "more targets of services that this server does not reach: %s",
 	})
 )

@@ -9,7 +9,7 @@ var (
 	})
 	SecondClusterUnwell = declare(Kind{
 		Code: "second-cluster-unwell", Severity: Warning, Title: "The second cluster has a problem",
-		Fix:  "Run rootctl status on one of its members.",
+		Fix:  "Run rootctl status on one of its servers.",
 		Page: "second-cluster.md#status", Fields: StatusNotices | MembersNotices,
 	})
 	SecondClusterDiffers = declare(Kind{

@@ -18,7 +18,7 @@ var (
 		Page: "upgrades.md#going-back", Fields: StatusNotices | MembersNotices,
 	})
 	VersionsDiffer = declare(Kind{
-		Code: "versions-differ", Severity: Warning, Title: "Members run different versions",
+		Code: "versions-differ", Severity: Warning, Title: "Servers run different versions",
 		Fix:  "Finish the upgrade, or go back.",
 		Page: "upgrades.md#going-back", Fields: StatusNotices | MembersNotices,
 		PartOf: []*Kind{UpgradeCatchUpFailing},
@@ -44,19 +44,19 @@ var (
 		Page: "upgrades.md#the-second-cluster", Fields: StatusNotices | MembersNotices,
 	})
 	UpgradeCatchUpFailing = declare(Kind{
-		Code: "upgrade-catch-up-failing", Severity: Warning, Title: "A member cannot take the cluster's version",
-		Fix:  "Remove the cause, or install that version on the member.",
+		Code: "upgrade-catch-up-failing", Severity: Warning, Title: "A server cannot take the cluster's version",
+		Fix:  "Remove the cause, or install that version on the server.",
 		Page: "upgrades.md#servers-that-join-later", Fields: StatusNotices | MembersNotices,
 	})
 	UpgradeKeyLost = declare(Kind{
 		Code: "upgrade-key-lost", Severity: Warning, Title: "The key that signs upgrades may be lost",
-		Fix:  "Start the member that has it. If it is lost, recover or replace the key with rootctl upgrade trust.",
+		Fix:  "Start the server that has it. If it is lost, recover or replace the key with rootctl upgrade trust.",
 		Page: "upgrades.md#who-may-sign-a-program", Fields: StatusNotices | MembersNotices,
 		PartOfSame: []*Kind{MemberDown},
 	})
 	UpgradeKeyUnsaved = declare(Kind{
 		Code: "upgrade-key-unsaved", Severity: Warning, Title: "No backup has the key that signs upgrades",
-		Fix:  "On the member that has it, run rootctl upgrade trust --recovery-key.",
+		Fix:  "On the server that has it, run rootctl upgrade trust --recovery-key.",
 		Page: "upgrades.md#who-may-sign-a-program", Fields: StatusNotices | MembersNotices,
 	})
 )

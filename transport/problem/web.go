@@ -9,7 +9,7 @@ var (
 	})
 	PortalOrderFailing = declare(Kind{
 		Code: "portal-order-failing", Severity: Warning, Title: "The portal gets no new certificate",
-		Fix:  "Let its name lead to port 443 of a member, then repeat rootctl portal set.",
+		Fix:  "Let its name lead to port 443 of a server, then repeat rootctl portal set.",
 		Page: "portal.md#a-domain-name-and-a-certificate", Fields: StatusNotices | MembersNotices, Group: "pages",
 		PartOf: []*Kind{PortalUnreached},
 	})

@@ -59,7 +59,7 @@ func (c *CentralNetwork) readRules(top, config *fields) *centralRules {
 
 func (r *centralRules) dropAll(why string) {
 	r.missing, r.Rules, r.RulesSource = true, []vl2.Rule{{Type: vl2.ActionDrop}}, "drop;\n"
-	r.warnings = append(r.warnings, why+", so no frame passes until you write them: rootctl network rules set")
+	r.warnings = append(r.warnings, why+", so no frame passes until you write them: rootctl network policy set")
 }
 
 // sameRules reports whether two networks have the same rules, tags and capabilities, apart from their names.

@@ -47,7 +47,7 @@ func warnOfNetwork(n *admin.Adopted, m map[string]any) {
 		warn(n, "authTokens have no effect here: authorize new devices with rootctl network device authorize")
 	}
 	if loose.String(m["rulesSource"], "") != "" {
-		warn(n, "the rules are taken over, but not their text in rulesSource: rootctl network rules set stores a text")
+		warn(n, "the rules are taken over, but not their text in rulesSource: rootctl network policy set stores a text")
 	}
 	if _, ok := m["rules"]; !ok {
 		warn(n, "its file has no rules, so all frames pass")
@@ -84,6 +84,6 @@ func warnOfDevices(n *admin.Adopted, all []*storedDevice) {
 	}
 	if n.Public {
 		warnOfSome(func(d *storedDevice) bool { return !d.Authorized },
-			"the network is public, but here a deauthorized device gets no configuration until you authorize it")
+			"the network is public, but here a blocked device gets no configuration until you authorize it")
 	}
 }

@@ -28,15 +28,15 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	unseals := change.Seal != nil && !*change.Seal
 	switch {
 	case remote && (len(change.Recipients) > 0 || change.Store != nil || change.KeyProof != nil || unseals):
-		return nil, admin.Refuse(what, "keys and store cannot be set from another machine: backups hold the root's secrets", "run this on a member")
+		return nil, admin.Refuse(what, "keys and store cannot be set from another machine: backups hold the root's secrets", "run this on a server")
 	case remote && change.Delete:
-		return nil, admin.Refuse(what, "backups cannot be deleted from another machine", "run this on a member")
+		return nil, admin.Refuse(what, "backups cannot be deleted from another machine", "run this on a server")
 	case change.Abandon != "":
 		return s.abandon(ctx, change.Abandon, change.Delete)
 	case change.Seal != nil && s.records.State().Feature() < fsm.RecordsLevel:
-		return nil, admin.Refuse(what, "members of the previous version cannot read sealed backups", "rootctl upgrade finalize")
+		return nil, admin.Refuse(what, "servers of the previous version cannot read sealed backups", "rootctl upgrade finalize")
 	case needsLevel6(change.Store) && s.records.State().Feature() < level6:
-		const why = "members of the previous version support neither a session token nor an endpoint with a path"
+		const why = "servers of the previous version support neither a session token nor an endpoint with a path"
 		return nil, admin.Refuse(what, why, "rootctl upgrade finalize")
 	case change.Seal != nil && s.o.File != nil && !PolicyOf(s.records.State()).On && len(change.Recipients) == 0:
 		change.Off = true // the store in rootd.toml needs no schedule in the log
@@ -47,7 +47,7 @@ func (s *Service) ChangeBackups(ctx context.Context, change *admin.BackupChange)
 	}
 	if change.Store != nil && next.Store != nil {
 		if s.o.File != nil {
-			return nil, admin.Refuse(what, "backup.store in rootd.toml takes the place of this store", "remove it there on all members, and reload them")
+			return nil, admin.Refuse(what, "backup.store in rootd.toml takes the place of this store", "remove it there on all servers, and reload them")
 		}
 		if err := s.tryHereAndAtLeader(ctx, next.Store); err != nil {
 			return nil, admin.Refuse(what, err.Error(), "")
@@ -86,7 +86,7 @@ func (s *Service) tryHereAndAtLeader(ctx context.Context, store *records.BackupS
 	defer cancel()
 	c := s.o.Cluster
 	if why := s.tryStore(ctx, store); why != "" {
-		return fmt.Errorf("member %s cannot use the store: %s", c.Name(), why)
+		return fmt.Errorf("server %s cannot use the store: %s", c.Name(), why)
 	}
 	state := s.records.State()
 	if c.Calls == nil || c.IsLeader() || state.Feature() < level6 {

@@ -228,7 +228,7 @@ func (c *checker) check(ctx context.Context, d depth) error {
 			c.log.Warn("missing changes were sent to a backup again", "store", c.Archives.String(), "reason", before.Error())
 		}
 	case resumes:
-		s.flaw = cmp.Or(s.flaw, errors.New("it lacks changes from before this member's start"))
+		s.flaw = cmp.Or(s.flaw, errors.New("it lacks changes from before this server's start"))
 		defer c.startAnew() // after the head: a restore takes an archive without one for an incomplete copy
 	}
 	return c.conclude(ctx, s, d)

@@ -223,7 +223,7 @@ func (c *copier) checkNow(ctx context.Context) admin.BackupCopy {
 	case ctx.Err() != nil:
 		out.Problem, out.Survives = cmp.Or(out.Problem, c.silence(time.Since(began))), false
 	case out.Problem == "" && !out.Archive.IsZero():
-		out.Problem = "this member has stopped writing there; ask again"
+		out.Problem = "this server has stopped writing there; ask again"
 	}
 	return out
 }

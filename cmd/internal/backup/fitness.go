@@ -58,7 +58,7 @@ const (
 	defectKeys     = "its newest full backup is not sealed to the present keys; a new one follows"
 	defectFormerCA = "its newest full backup lacks the key of the present CA; a new one follows"
 	defectNoCA     = "it cannot be restored with the recovery key alone: its newest full backup lacks the key of the present CA, and so does " +
-		"this member; copy " + datadir.FileCAKey + " from another member into this one's data directory, and restart rootd"
+		"this server; copy " + datadir.FileCAKey + " from another server into this one's data directory, and restart rootd"
 )
 
 // judge compares an archive with the standard. A secret that this member lacks never makes a new archive due.

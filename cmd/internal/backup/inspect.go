@@ -234,7 +234,7 @@ func (c *checker) readNew(ctx context.Context, all []piece) (losses map[string]e
 // checkEnd returns an error unless a chain ends at a state of this cluster, and has all changes up to an index.
 func (c *checker) checkEnd(end link, index uint64) error {
 	if mark, known := c.journal.markAt(end.index); known && mark != end.mark {
-		return errors.New("it ends at a state that this member never had")
+		return errors.New("it ends at a state that this server never had")
 	}
 	if end.index >= index {
 		return nil

@@ -66,7 +66,7 @@ func WithRestoreHint(err error, dataDir string) error {
 		key = "YOUR_RECOVERY_KEY"
 	}
 	hinted := *broken
-	hinted.Fix += fmt.Sprintf("; or restore the whole member from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
+	hinted.Fix += fmt.Sprintf("; or restore the whole server from its own backups: mv %s %s && rootctl init --data-dir %[1]s --from %[3]s "+
 		"--recovery-key %[4]s", dataDir, old, filepath.Join(old, datadir.DirBackups), key)
 	return &hinted
 }

@@ -231,13 +231,13 @@ func (s *Service) warnings(state *fsm.State, copies []admin.BackupCopy, leaderKn
 	case survives || !leaderKnown:
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Survives }):
 		all = append(all, problem.BackupNotSurviving.New("",
-			"no backup would survive this cluster yet: the leader finds no full backup outside the members; "+
-				"a directory must be mounted on every member; see rootctl backup status"))
+			"no backup would survive this cluster yet: the leader finds no full backup outside the servers; "+
+				"a directory must be mounted on every server; see rootctl backup status"))
 	case slices.ContainsFunc(copies, func(c admin.BackupCopy) bool { return c.Kind != admin.CopyDisk && c.Problem != "" }):
 		all = append(all, problem.BackupNotSurviving.New("",
-			"no backup is known to survive this cluster: no copy outside its members answers; see rootctl backup status"))
+			"no backup is known to survive this cluster: no copy outside its servers answers; see rootctl backup status"))
 	default:
-		all = append(all, problem.BackupNotSurviving.New("", "no backup would survive this cluster: all are on the disks of its members; "+
+		all = append(all, problem.BackupNotSurviving.New("", "no backup would survive this cluster: all are on the disks of its servers; "+
 			"add a store (rootctl backup set --store) or a second cluster (rootctl token create --second-cluster)"))
 	}
 	if why := s.Overdue(now); why != "" && s.o.File == nil { // with a file, it is among the problems of the member
@@ -401,7 +401,7 @@ func (s *Service) describe(state *fsm.State, copies []admin.BackupCopy, leaderKn
 			"set backup.recipients in rootd.toml", file.Store.Where))
 	}
 	if !leaderKnown {
-		out.Warnings = append(out.Warnings, "no leader has answered: the copies outside the members are unknown")
+		out.Warnings = append(out.Warnings, "no leader has answered: the copies outside the servers are unknown")
 	}
 	if p.Store != nil {
 		out.Store = &admin.BackupStore{Where: p.Store.Where, Endpoint: p.Store.Endpoint, Region: p.Store.Region}

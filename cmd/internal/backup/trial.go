@@ -57,7 +57,7 @@ func trialWarnings(s *fsm.State) []problem.Problem {
 		return nil
 	}
 	const warning = "this cluster is a trial: history %s was running when it was restored. " +
-		"It does not stop the members of that cluster, and does not contact the second cluster. " +
+		"It does not stop the servers of that cluster, and does not contact the second cluster. " +
 		"Switch it off; or to replace that cluster: rootctl backup abandon %[1]s"
 	return []problem.Problem{problem.RestoreTrial.Newf(running, warning, running)}
 }

@@ -35,13 +35,13 @@ import (
 // structs.
 type Config struct {
 	DataDir   string           `key:"data_dir" default:"/var/lib/rootd" help:"Directory for the identity, the planet, its signing key and the log; created if missing."`
-	Name      string           `key:"name" help:"Name of this member: letters, digits, dots and dashes. Empty: the host name."`
+	Name      string           `key:"name" help:"Name of this server: letters, digits, dots and dashes. Empty: the host name."`
 	Listen    []netip.AddrPort `key:"listen" default:"0.0.0.0:9993,[::]:9993" help:"UDP addresses for devices. 0.0.0.0 serves IPv4, [::] serves IPv6. By default also the other ports in endpoints."`
-	Endpoints []netip.AddrPort `key:"endpoints" help:"Public addresses of this member for the planet, in order. Empty: guessed from the network interfaces."`
-	Position  string           `key:"position" help:"Latitude and longitude of this member, such as 52.37,4.89. Empty: located by its endpoints."`
+	Endpoints []netip.AddrPort `key:"endpoints" help:"Public addresses of this server for the planet, in order. Empty: guessed from the network interfaces."`
+	Position  string           `key:"position" help:"Latitude and longitude of this server, such as 52.37,4.89. Empty: located by its endpoints."`
 
 	Geo       GeoConfig       `section:"geo" help:"Locations of devices, for steering."`
-	Cluster   ClusterConfig   `section:"cluster" help:"Connections between members, with TLS and certificates of the cluster's own CA."`
+	Cluster   ClusterConfig   `section:"cluster" help:"Connections between servers, with TLS and certificates of the cluster's own CA."`
 	Admin     AdminConfig     `section:"admin" help:"The socket for rootctl. Its owner may do everything."`
 	Frontends FrontendsConfig `section:"frontends" help:"The HTTP API of ZeroTier's own controller, for front ends such as ztncui and ZTNET."`
 	Console   ConsoleConfig   `section:"console" help:"The web console. rootctl console makes a link that logs in."`
@@ -51,11 +51,11 @@ type Config struct {
 	UDP       UDPConfig       `section:"udp" help:"Sockets for devices."`
 	TCP       TCPConfig       `section:"tcp" help:"For devices whose UDP is blocked. Limits are per IP address."`
 	Crypto    CryptoConfig    `section:"crypto" help:"Cipher suites."`
-	Peers     PeersConfig     `section:"peers" help:"Sessions of devices at this member."`
+	Peers     PeersConfig     `section:"peers" help:"Sessions of devices at this server."`
 	Limits    LimitsConfig    `section:"limits" help:"Limits for each device. Metrics count what exceeds them."`
 	Relay     RelayConfig     `section:"relay" help:"Packets between devices without a direct path."`
 	Multicast MulticastConfig `section:"multicast" help:"Multicast groups, in memory only."`
-	Backup    BackupConfig    `section:"backup" help:"A store in place of that of rootctl backup set. Use the same values on all members."`
+	Backup    BackupConfig    `section:"backup" help:"A store in place of that of rootctl backup set. Use the same values on all servers."`
 	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
 
@@ -71,9 +71,9 @@ type GeoConfig struct {
 
 // ClusterConfig configures how members reach each other.
 type ClusterConfig struct {
-	Listen  netip.AddrPort `key:"listen" default:"0.0.0.0:9995" help:"TCP and UDP address for other members; \"off\" for none. 0.0.0.0 serves IPv6, too."`
-	Address string         `key:"address" help:"Host and port at which other members reach this one. Empty: guessed."`
-	Peers   string         `key:"peers" help:"Host and port of other members, separated by commas. Needed only if all members have new addresses and cannot find each other; one of them is enough."`
+	Listen  netip.AddrPort `key:"listen" default:"0.0.0.0:9995" help:"TCP and UDP address for other servers; \"off\" for none. 0.0.0.0 serves IPv6, too."`
+	Address string         `key:"address" help:"Host and port at which other servers reach this one. Empty: guessed."`
+	Peers   string         `key:"peers" help:"Host and port of other servers, separated by commas. Needed only if all servers have new addresses and cannot find each other; one of them is enough."`
 }
 
 // AdminConfig configures the socket for rootctl.
@@ -133,14 +133,14 @@ type TCPConfig struct {
 
 // CryptoConfig selects cipher suites.
 type CryptoConfig struct {
-	AES bool `key:"aes" default:"false" help:"Encrypt with AES-GMAC-SIV for clients that support it. Use the same value on all members."`
+	AES bool `key:"aes" default:"false" help:"Encrypt with AES-GMAC-SIV for clients that support it. Use the same value on all servers."`
 }
 
 // PeersConfig configures the sessions of peers at this member.
 type PeersConfig struct {
 	KeepWarm    time.Duration `key:"keep_warm" default:"25s" limits:"5s..10m or 0s" help:"Send an ECHO after this silence, so that the device's NAT stays open. 0s: never."`
 	DrainAtStop time.Duration `key:"drain_at_stop" default:"10s" limits:"1s..10m or 0s" help:"A stop hands off devices until that has made no progress for so long. 0s: stop at once."`
-	MaxSessions int           `key:"max_sessions" default:"0" limits:"0..1073741824" help:"Devices with a session at this member; strangers give way. 0: one per 8 KiB of memory."`
+	MaxSessions int           `key:"max_sessions" default:"0" limits:"0..1073741824" help:"Devices with a session at this server; strangers give way. 0: one per 8 KiB of memory."`
 	HugePages   bool          `key:"huge_pages" default:"true" help:"Use huge pages for the table of devices."`
 }
 
@@ -230,7 +230,7 @@ func (c *Config) ValidationWorkers() int {
 
 // allSettings returns the settings of [Config] in the order of the documentation.
 var allSettings = sync.OnceValue(func() []*config.Setting {
-	return config.Of(reflect.TypeFor[Config](), "Name and addresses of this member.")
+	return config.Of(reflect.TypeFor[Config](), "Name and addresses of this server.")
 })
 
 // Invocation is the parsed command line.
@@ -386,7 +386,7 @@ func (c *Config) rules(complain func(key, what string)) {
 		complain("data_dir", "must not be empty")
 	}
 	if c.Name != "" && !join.ValidName(c.Name) {
-		complain("name", fmt.Sprintf("%q is not a member name: use up to 63 letters, digits, dots and dashes, beginning with a letter or digit", c.Name))
+		complain("name", fmt.Sprintf("%q is not a server name: use up to 63 letters, digits, dots and dashes, beginning with a letter or digit", c.Name))
 	}
 	complain("listen", checkListen(c.Listen))
 	complain("endpoints", checkEndpoints(c.Endpoints))

@@ -109,7 +109,7 @@ func TestMistakes(t *testing.T) {
 		{"text for a number", "[limits]\nhello_rate = \"three\"", nil, []string{`"three" is not a number`}},
 		{"rate 0", "[limits]\nwhois_rate = 0", nil, []string{"0 is not between 0.1 and 1000000"}},
 		{"built-in world", "[planet]\nworld_id = \"08eac90a\"", nil, []string{"is the ID of a planet that is built into clients"}},
-		{"member name", `name = "my root!"`, nil, []string{`"my root!" is not a member name`}},
+		{"member name", `name = "my root!"`, nil, []string{`"my root!" is not a server name`}},
 		{"log format", "[log]\nformat = \"xml\"", nil, []string{`"xml" is not one of text, json`}},
 		{"log level", "[log]\nlevel = \"loud\"", nil, []string{`"loud" is not a level`}},
 		{"socket path", "data_dir = \"/" + strings.Repeat("d", 120) + "\"", nil, []string{"admin.socket: "}},
@@ -335,7 +335,7 @@ func writeReference(w io.Writer) error {
 		}
 		fmt.Fprintf(&b, "| `%s` | `%s` | %s |\n", s.Key, textTOML(s.Value(&c)), s.Help)
 	}
-	b.WriteString("\n## Settings of the cluster\nThey are in the log and apply to all members. Change them with `rootctl config set KEY VALUE` while rootd runs.\n\n" +
+	b.WriteString("\n## Settings of the cluster\nThey are in the log and apply to all servers. Change them with `rootctl config set KEY VALUE` while rootd runs.\n\n" +
 		"| key | default | meaning |\n|---|---|---|\n")
 	for _, k := range fsm.SettingKeys() {
 		fmt.Fprintf(&b, "| `%s` | `%s` | %s |\n", k.Key, k.Default, k.Help)

@@ -20,7 +20,7 @@ func serveTargets(view *fsm.View, self table.MemberID, port string) http.Handler
 	return func(w http.ResponseWriter, r *http.Request) {
 		state := view.State()
 		if !state.Cluster.Bootstrapped() { // Prometheus keeps its targets after an error, but would forget them after an empty list
-			http.Error(w, "this member has not caught up with the cluster yet", http.StatusServiceUnavailable)
+			http.Error(w, "this server has not caught up with the cluster yet", http.StatusServiceUnavailable)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")

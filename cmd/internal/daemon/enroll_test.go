@@ -103,7 +103,7 @@ func TestNoRootIsFoundedBesideACluster(t *testing.T) {
 		"JOIN_TOKEN=rootd-join-1.AAAA":        "not a join token",
 		"JOIN_TOKEN_FILE=DIR/missing":         "no such file",
 		"JOIN_TOKEN_FILE=DIR/empty":           "not a join token",
-		"JOIN_RETURN_FILE=DIR/empty":          "was a member",
+		"JOIN_RETURN_FILE=DIR/empty":          "was a server",
 		"JOINTOKEN=SECRET":                    "ROOTD_JOINTOKEN",
 		"RESTORE_HISTORY=5c1f09aa":            "a restore setting",
 		"RESTORE=s3://backups/alice":          "ROOTD_RESTORE,",

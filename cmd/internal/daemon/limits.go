@@ -53,9 +53,9 @@ var limitNames = map[packetpath.Limit]string{
 
 func describeLimit(limit packetpath.Limit) limitText {
 	const fixed = "this limit has no setting"
-	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a member, or raise peers.max_sessions"
+	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a server, or raise peers.max_sessions"
 	const scanHint = "the device scans a network, or contacts thousands of devices; if that is intended, raise "
-	const subscriptionsHint = "the table of all devices is full; close the root with rootctl access, or add memory or a member"
+	const subscriptionsHint = "the table of all devices is full; close the root with rootctl access, or add memory or a server"
 	return map[packetpath.Limit]limitText{
 		packetpath.LimitNewIdentities:   {"too many new devices from", "raise limits.new_identity_rate and limits.new_identity_burst", false},
 		packetpath.LimitValidationQueue: {"too many new devices wait for validation, among them from", "raise limits.validation_workers or limits.validation_queue", false},
@@ -75,10 +75,10 @@ func describeLimit(limit packetpath.Limit) limitText {
 		packetpath.LimitRelayTo:         {"too much relayed traffic to", "raise relay.destination_rate, or guest_relay_rate for a device without a network", true},
 		packetpath.LimitTCPClients:      {"too many TCP connections of devices from", "raise tcp.connections", false},
 		packetpath.LimitTCPBrowsers:     {"too many connections to the portal from", "raise tcp.page_connections", false},
-		packetpath.LimitTCPTotal:        {"no room at this member for TCP connections from", "raise LimitNOFILE of the service, or add a member", false},
+		packetpath.LimitTCPTotal:        {"no room at this server for TCP connections from", "raise LimitNOFILE of the service, or add a server", false},
 		packetpath.LimitTCPPackets:      {"too many packets over TCP from", "raise tcp.packet_rate", true},
 		packetpath.LimitTCPQueue:        {"too much data waits for slow TCP devices at", "raise tcp.queue", true},
-		packetpath.LimitPageConnections: {"no room at this member for connections to the portal from", fixed, false},
+		packetpath.LimitPageConnections: {"no room at this server for connections to the portal from", fixed, false},
 		packetpath.LimitPageRequests:    {"too many requests or wrong secrets at the portal from", fixed, false},
 	}[limit]
 }
@@ -113,7 +113,7 @@ func (m *member) limitHits() []packetpath.LimitHit {
 func (m *member) limitProblems() (all []problem.Problem) {
 	for _, hit := range m.limitHits() {
 		all = append(all, problem.LimitReached.Newf(limitNames[hit.Limit],
-			"member %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
+			"server %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
 	}
 	return all
 }

@@ -262,7 +262,7 @@ func (m *member) listen(ctx context.Context) (err error) {
 	}
 	if cfg.Cluster.Listen.IsValid() {
 		if m.ports, err = cluster.Listen(ctx, m.platform, cfg.Cluster.Listen); err != nil {
-			return inUse(err, "choose another address with -cluster-listen, or \"off\" if this root will never have a second member")
+			return inUse(err, "choose another address with -cluster-listen, or \"off\" if this root will never have a second server")
 		}
 	}
 	return nil

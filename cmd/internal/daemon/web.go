@@ -248,7 +248,7 @@ func (a answers) PlanetLink(_ context.Context, q admin.PlanetLinkRequest) (*admi
 	const what = "make planet link"
 	l := a.m.links
 	if l == nil {
-		return nil, admin.Refuse(what, "this member does not serve links", `set links = "0.0.0.0:9997" under [console] in its configuration, open this TCP port, and restart rootd`)
+		return nil, admin.Refuse(what, "this server does not serve links", `set links = "0.0.0.0:9997" under [console] in its configuration, open this TCP port, and restart rootd`)
 	}
 	life := time.Duration(q.Life) * time.Second
 	if life < admin.MinLinkLife || life > admin.MaxLinkLife {

@@ -38,7 +38,7 @@ func TestSmallestMemberSetsTheLimit(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		texts := strings.Join(large.running().problemTexts(problem.DeviceTableFull), "\n")
-		if state().Peers != limit || !strings.Contains(texts, "of member "+small.name) {
+		if state().Peers != limit || !strings.Contains(texts, "of server "+small.name) {
 			l.Errorf("%d devices are recorded, and the problem is %q", state().Peers, texts)
 		}
 

@@ -273,7 +273,7 @@ func (w *world) allName(h *host, text string) {
 		return !slices.ContainsFunc(w.hosts, func(o *host) bool {
 			kinds := []*problem.Kind{problem.MemberRepairing, problem.MemberRepaired}
 			return o.running() != nil && !slices.ContainsFunc(o.running().problemTexts(kinds...), func(notice string) bool {
-				return strings.HasPrefix(notice, "member "+h.name+" ") && strings.Contains(notice, text)
+				return strings.HasPrefix(notice, "server "+h.name+" ") && strings.Contains(notice, text)
 			})
 		})
 	})

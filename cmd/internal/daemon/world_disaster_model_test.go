@@ -82,12 +82,12 @@ func (d *disasters) witnesses(at *container, from string, restored *fsm.State, p
 	}
 	for _, c := range d.containers {
 		isNamed := slices.ContainsFunc(others, func(m restore.Other) bool { return m.Address == c.address() && m.Alive })
-		isWarnedOf := slices.ContainsFunc(p.Unknown, func(text string) bool { return strings.HasPrefix(text, "member "+c.name) })
+		isWarnedOf := slices.ContainsFunc(p.Unknown, func(text string) bool { return strings.HasPrefix(text, "server "+c.name) })
 		if isWarnedOf {
 			d.count("members whose changes a plan could not read")
 		}
 		if l := c.running(); l != nil && isNamed && !isWarnedOf {
-			all = append(all, witness{"member " + c.name, l.cluster.View().State(), l.cluster.TokenAuthority().String()})
+			all = append(all, witness{"server " + c.name, l.cluster.View().State(), l.cluster.TokenAuthority().String()})
 		}
 	}
 	return all

@@ -48,15 +48,15 @@ func adviceList() []advice {
 			d.rejoin(c)
 			return nil, ""
 		}},
-		{`this member cannot rejoin|join that cluster: rootctl token create`, rejoin},
-		{`otherwise stop rootd on its members, which keep their state, and run this command again`, (*disasters).stopEarlierEpoch},
+		{`this server cannot rejoin|join that cluster: rootctl token create`, rejoin},
+		{`otherwise stop rootd on its servers, which keep their state, and run this command again`, (*disasters).stopEarlierEpoch},
 		{`restart rootd|start rootd here|start rootd: there is nothing to recover`, restart},
 		{`if it is lost, run this here, which shows its plan and asks: rootctl (.* --start=false)`, (*disasters).decideForContainer},
-		{`if no other member is left, set restore.from`, (*disasters).decideForContainer},
+		{`if no other server is left, set restore.from`, (*disasters).decideForContainer},
 		{`stop rootd on (m\d) and run rootctl restore there`, func(d *disasters, _ *container, match []string) (*container, string) {
 			return d.stopAndRun(d.named(match[1]), "restore")
 		}},
-		{`start the other members; .* stop rootd here and run rootctl restore`, (*disasters).startOthersOrRestore},
+		{`start the other servers; .* stop rootd here and run rootctl restore`, (*disasters).startOthersOrRestore},
 		{`rootctl recover, on the last survivor|stop rootd on the other voter and run rootctl recover there`, (*disasters).startOthersOrRestore},
 		{`rootctl join again.*move this directory away`, func(d *disasters, c *container, _ []string) (*container, string) {
 			d.moveAway(c)
@@ -65,7 +65,7 @@ func adviceList() []advice {
 		{`there is no store or backup at`, func(d *disasters, c *container, _ []string) (*container, string) {
 			return d.decideForContainer(c, []string{"", "restore " + d.files[len(d.files)-1]})
 		}},
-		{`rootctl member readmit (m\d)`, (*disasters).readmit},
+		{`rootctl server readmit (m\d)`, (*disasters).readmit},
 		{`run on an empty machine: rootctl restore (\S+(?: --history \w+)?) --recovery-key`, (*disasters).restoreElsewhere},
 		{`rootctl recover --from BACKUP`, func(d *disasters, c *container, _ []string) (*container, string) {
 			return d.stopAndRun(c, "recover", "--from", d.someBackup())
@@ -76,11 +76,11 @@ func adviceList() []advice {
 		{`choose one: (--history \w+)|restore that moment, and lose what came after it: (--at \S+)`, (*disasters).addFlag},
 		{`its first moment is (--at \S+)()`, (*disasters).addFlag},
 		{`rootctl backup list shows the full backups|use another copy|list (full )?backups: `, (*disasters).useAnotherBackup},
-		{`recover another member|recover from another member`, func(d *disasters, c *container, _ []string) (*container, string) {
+		{`recover another server|recover from another server`, func(d *disasters, c *container, _ []string) (*container, string) {
 			d.moveAway(c)
 			return nil, ""
 		}},
-		{`to restore into it, run rootctl restore on a member|unknown outcome|context deadline exceeded|catching up`, wait},
+		{`to restore into it, run rootctl restore on a server|unknown outcome|context deadline exceeded|catching up`, wait},
 	}
 }
 
@@ -135,7 +135,7 @@ func (d *disasters) nextComplaint(serving *container) (*container, string) {
 			// "Switch off old machines that cannot reach the new cluster."
 			d.until(c.name+" has had the time to notice", time.Minute, elapsed(16*time.Second, c.hasEnded))
 			if !c.hasEnded() {
-				return c, "this member cannot rejoin"
+				return c, "this server cannot rejoin"
 			}
 		}
 		if complaint := c.complaint(); complaint != "" {
@@ -394,7 +394,7 @@ func (d *disasters) rejoin(c *container) {
 	at.mustRootctl(&token, "token", "create")
 	join := append([]string{"join", token.Text}, c.machineFlags()...)
 	complaint := c.rootctl(join...).complaint()
-	if strings.Contains(complaint, "if a member has just failed, wait") {
+	if strings.Contains(complaint, "if a server has just failed, wait") {
 		time.Sleep(state.Settings.MemberDownAfter + operatorPatience)
 		complaint = c.rootctl(join...).complaint()
 	}

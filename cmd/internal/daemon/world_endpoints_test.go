@@ -202,7 +202,7 @@ func TestClientsOutweighProbes(t *testing.T) {
 		at, epoch := f.busiestEndpoint(h), h.running().cluster.Epoch()
 		f.setFirewall(func(_, to netip.AddrPort, betweenMembers bool) bool { return betweenMembers && to == at })
 		time.Sleep(time.Minute)
-		if h.running().cluster.Epoch() != epoch || len(h.unreached()) > 0 || !strings.Contains(h.notices(), "not the other members") {
+		if h.running().cluster.Epoch() != epoch || len(h.unreached()) > 0 || !strings.Contains(h.notices(), "not the other servers") {
 			t.Errorf("epoch %d, was %d; the status says %q", h.running().cluster.Epoch(), epoch, h.notices())
 		}
 	})
@@ -233,7 +233,7 @@ func TestSingleMemberReportsClosedPort(t *testing.T) {
 		h := f.hosts[0]
 		at := f.busiestEndpoint(h)
 		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to == at })
-		f.until("the status names the endpoint", 35*time.Second, func() bool { return strings.Contains(h.notices(), "cannot reach member m1 at "+at.String()) })
+		f.until("the status names the endpoint", 35*time.Second, func() bool { return strings.Contains(h.notices(), "cannot reach server m1 at "+at.String()) })
 		f.setFirewall(nil)
 		f.until("the status is clean", 30*time.Second, func() bool { return h.notices() == "" })
 	})

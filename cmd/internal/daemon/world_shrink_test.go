@@ -169,7 +169,7 @@ func (r *resizing) removeDead(leaver *host) {
 	r.pause(5 * time.Second)
 	err := r.removeAt(r.Context(), at, leaver, true)
 	if len(r.members) == 2 {
-		r.wantError(err, admin.ErrUnavailable, "start rootd on "+leaver.name, "member remove "+leaver.name+" --force", "rootctl recover")
+		r.wantError(err, admin.ErrUnavailable, "start rootd on "+leaver.name, "server remove "+leaver.name+" --force", "rootctl recover")
 		leaver.start()
 		err = r.removeAt(r.Context(), at, leaver, true)
 	}
@@ -366,7 +366,7 @@ func TestForceKeepsTheQuorum(t *testing.T) {
 		}
 		r.hasLeft(dead)
 
-		r.wantError(r.removeAt(r.Context(), leader, leader, true), admin.ErrRefused, "config set voters 3", "member promote")
+		r.wantError(r.removeAt(r.Context(), leader, leader, true), admin.ErrRefused, "config set voters 3", "server promote")
 		if _, err := c.SetSetting(r.Context(), "voters", "3"); err != nil {
 			t.Fatal(err)
 		}

@@ -302,11 +302,11 @@ func TestWhyWithMembersInTrouble(t *testing.T) {
 			l.cut(l.hosts[0], other, true)
 			l.cut(other, l.hosts[0], true)
 		}
-		l.why(asked, "laptop printer", admin.CauseUnknown, "laptop was not reached: member m1 does not answer")
+		l.why(asked, "laptop printer", admin.CauseUnknown, "laptop was not reached: server m1 does not answer")
 		time.Sleep(time.Minute)
 		l.why(l.hosts[0], "laptop scanner", "", "all is well")
-		l.why(l.hosts[0], "laptop printer", admin.CauseUnknown, "printer was not reached: member m2 does not answer")
-		l.why(asked, "printer laptop", admin.CauseSilent, "its last member, m1, is down")
+		l.why(l.hosts[0], "laptop printer", admin.CauseUnknown, "printer was not reached: server m2 does not answer")
+		l.why(asked, "printer laptop", admin.CauseSilent, "its last server, m1, is down")
 		scanner.set(func() { scanner.unplugged = true })
 		l.why(l.hosts[0], "laptop scanner", admin.CauseUnknown, "scanner was not reached") // it may have gone to another member
 	})

@@ -16,7 +16,7 @@ import (
 type JoinConfig struct {
 	Token      string `key:"token" help:"Token of rootctl token create. rootd joins that cluster, and tries until it succeeds."`
 	TokenFile  string `key:"token_file" help:"File with that token, in place of join.token."`
-	ReturnFile string `key:"return_file" help:"File that rootd writes, on another volume. With it, a member survives a lost data directory."`
+	ReturnFile string `key:"return_file" help:"File that rootd writes, on another volume. With it, a server survives a lost data directory."`
 }
 
 // RestoreConfig is the section [restore].

@@ -60,13 +60,13 @@ func (m *Member) plan() ([]step, error) {
 	if file := m.Join.ReturnFile; exists(file) {
 		text, err := readToken(file)
 		if err == nil {
-			hint := "if no other member is left, set restore.from; for a new root, delete " + file
+			hint := "if no other server is left, set restore.from; for a new root, delete " + file
 			if own, err := join.ParseToken(text); err == nil {
 				members = own.Addresses
 			}
 			steps = append(steps, step{source: "join.return_file", args: m.joinArgs(), token: text, hint: hint})
 		} else if token == "" && m.Restore.From == "" {
-			err = fmt.Errorf("this machine was a member, but join.return_file is unusable: %w", err)
+			err = fmt.Errorf("this machine was a server, but join.return_file is unusable: %w", err)
 			return nil, &cluster.Hinted{Err: err, Text: joinOrRestore}
 		}
 	}
@@ -77,7 +77,7 @@ func (m *Member) plan() ([]step, error) {
 		steps = append(steps, step{source: "restore.from", args: m.restoreArgs(members), hint: m.operatorHint(), held: m.heldBack()})
 	}
 	if signs := m.signs(); len(steps) == 0 && len(signs) > 0 {
-		err := fmt.Errorf("%s holds no member, and rootd founds no new root: %s names an existing cluster", m.DataDir, signs[0])
+		err := fmt.Errorf("%s holds no server, and rootd founds no new root: %s names an existing cluster", m.DataDir, signs[0])
 		return nil, &cluster.Hinted{Err: err, Text: joinOrRestore}
 	}
 	return steps, nil

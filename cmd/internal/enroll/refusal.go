@@ -30,7 +30,7 @@ func (m *Member) noteRefusal(f *failure) error {
 // heldBack returns why restore.from is not tried, or nil.
 func (m *Member) heldBack() *failure {
 	if isSpent(&m.Join, &m.Restore) {
-		return &failure{why: fmt.Sprintf("rootd does not restore %s, because this machine has been a member with these settings", m.Restore.From)}
+		return &failure{why: fmt.Sprintf("rootd does not restore %s, because this machine has been a server with these settings", m.Restore.From)}
 	}
 	if !exists(m.refusalFile()) {
 		return nil

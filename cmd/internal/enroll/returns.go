@@ -86,10 +86,10 @@ func hasMember(s *fsm.State, v *records.Return) bool {
 
 // Reserve implements [cluster.ReturnTokens].
 func (k *Returns) Reserve(ctx context.Context, lost *fsm.Member, successor fsm.KeyHash) error {
-	return k.records.Edit(ctx, "reserve the place of a member", func(tx *records.Tx) error {
+	return k.records.Edit(ctx, "reserve the place of a server", func(tx *records.Tx) error {
 		v := records.Returns.Get(tx, lost.Name)
 		if v == nil {
-			return admin.Refuse("", "the member has withdrawn this token", "make a new one: rootctl token create")
+			return admin.Refuse("", "the server has withdrawn this token", "make a new one: rootctl token create")
 		}
 		next := *v
 		next.Holder, next.Successor = hashText(lost.KeyHash), hashText(successor)
@@ -208,7 +208,7 @@ func (k *Returns) keepRecord(ctx context.Context, s *fsm.State, self *fsm.Member
 	if stored == want || stored != nil && want != nil && *stored == *want {
 		return
 	}
-	err := k.records.Edit(ctx, "note how a member comes back", func(tx *records.Tx) error {
+	err := k.records.Edit(ctx, "note how a server comes back", func(tx *records.Tx) error {
 		for v := range records.Returns.All(tx) {
 			if v.Key != self.Name && v.Successor == "" && !hasMember(tx.State, v) {
 				records.Returns.Delete(tx, v.Key)

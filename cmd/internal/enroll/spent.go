@@ -99,5 +99,5 @@ func (k *Returns) recordSettings(ctx context.Context, name, digest string) error
 	if stored == nil && digest == "" || stored != nil && stored.Digest == digest {
 		return nil
 	}
-	return k.records.Edit(ctx, "note the restore settings of a member", update)
+	return k.records.Edit(ctx, "note the restore settings of a server", update)
 }

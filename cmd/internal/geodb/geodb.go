@@ -234,7 +234,7 @@ func (k *Keeper) choose(ctx context.Context, file []byte, source records.Geo, re
 		return nil, err
 	}
 	if err := k.store(file, next.SHA256); err != nil {
-		return nil, fmt.Errorf("the log names the database, but no member has it; run this again: %w", err)
+		return nil, fmt.Errorf("the log names the database, but no server has it; run this again: %w", err)
 	}
 	return &next.GeoDatabase, nil
 }
@@ -249,7 +249,7 @@ const databases transfer.Kind = "geo-part/1"
 
 func (k *Keeper) open(digest string) (*os.File, error) {
 	if digest != *k.held.Load() {
-		return nil, errors.New("this member does not have that database")
+		return nil, errors.New("this server does not have that database")
 	}
 	return safefs.Open(k.path)
 }
@@ -264,7 +264,7 @@ func (k *Keeper) fetch(ctx context.Context, c *records.Geo) (file []byte, err er
 		return err
 	})
 	if err != nil {
-		return nil, errors.New("no member that is up has the geo database of the cluster: run rootctl geo set again")
+		return nil, errors.New("no server that is up has the geo database of the cluster: run rootctl geo set again")
 	}
 	return file, nil
 }

@@ -136,7 +136,7 @@ func connectAsRoot(ctx context.Context, dial Dialer, address string, own introdu
 	case err != nil:
 		return nil, err
 	case !expected(theirs):
-		err = fmt.Errorf("%s is not a present member of the second cluster", address)
+		err = fmt.Errorf("%s is not a present server of the second cluster", address)
 	case theirs.Refusal != "":
 		err = fmt.Errorf("%s: %s", address, theirs.Refusal)
 	default:
@@ -194,7 +194,7 @@ func (f *Fleet) refusal(who *caller) string {
 	case t.Partner == nil || !who.restores && t.Partner.Root != who.Root:
 		return "it is not connected to this cluster: run rootctl second-cluster connect there"
 	case !who.restores && t.Partner.Outdates(who.Epoch):
-		return "this cluster was restored elsewhere, and its former members must stop"
+		return "this cluster was restored elsewhere, and its former servers must stop"
 	}
 	return ""
 }

@@ -116,7 +116,7 @@ func (f *Fleet) exchange(ctx context.Context) bool {
 		return true
 	}
 	own, _ := json.Marshal(ours) // plain data
-	theirs, err := (*report)(nil), errors.New("it has no members")
+	theirs, err := (*report)(nil), errors.New("it has no servers")
 	if slices.Contains(all, last) {
 		theirs, err = f.askAny(ctx, exchangeWithin/2, own, last)
 	}

@@ -95,14 +95,14 @@ func (f *Fleet) health(ctx context.Context, s *fsm.State) admin.ClusterHealth {
 			Name: m.Name, Address: m.Address, Status: m.Status, Role: m.Role, Version: m.Version, Lag: m.Lag, Endpoints: m.Endpoints,
 		})
 		if m.Status != admin.StatusUp {
-			h.Wrong = append(h.Wrong, fmt.Sprintf("member %s is %s", m.Name, m.Status))
+			h.Wrong = append(h.Wrong, fmt.Sprintf("server %s is %s", m.Name, m.Status))
 		}
 		if len(m.Unreached) > 0 {
 			h.Wrong = append(h.Wrong, admin.UnreachedText(m.Name, m.Unreached))
 		}
 	}
 	for _, problem := range f.o.Problems() {
-		h.Wrong = append(h.Wrong, fmt.Sprintf("member %s: %s", f.o.Cluster.Name(), problem))
+		h.Wrong = append(h.Wrong, fmt.Sprintf("server %s: %s", f.o.Cluster.Name(), problem))
 	}
 	return h
 }

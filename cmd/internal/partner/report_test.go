@@ -54,7 +54,7 @@ func TestDigestOfAReport(t *testing.T) {
 	}{
 		{"only the time", func(r *report) { r.Health.Heard = time.Now() }, true},
 		{"a leader", func(r *report) { r.Health.Leader = "ams" }, false},
-		{"a problem", func(r *report) { r.Health.Wrong = []string{"member fra is down"} }, false},
+		{"a problem", func(r *report) { r.Health.Wrong = []string{"server fra is down"} }, false},
 		{"a member", func(r *report) { r.Addresses = map[string]string{"ams": "192.0.2.1:9995"} }, false},
 		{"a recovery key", func(r *report) { r.Recipients = []string{"age1"} }, false},
 	} {

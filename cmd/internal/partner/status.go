@@ -127,7 +127,7 @@ func (f *Fleet) probe(ctx context.Context, h *admin.ClusterHealth, root vl1.Iden
 	wg.Wait()
 	for _, m := range h.Members {
 		for _, e := range m.Unanswered {
-			h.Wrong = append(h.Wrong, fmt.Sprintf("member %s does not answer devices at %s", m.Name, e))
+			h.Wrong = append(h.Wrong, fmt.Sprintf("server %s does not answer devices at %s", m.Name, e))
 		}
 	}
 }

@@ -57,7 +57,7 @@ func (f *Fleet) CheckPartner(s *fsm.State, root *vl1.Identity) *join.Refusal {
 	case p != nil:
 		return &join.Refusal{
 			Code: join.CodeRequest, Why: fmt.Sprintf("there is a second cluster already: %s, root %v", p.Name, p.Root.Address),
-			Fix: "for a further member of it, create a token there; if it is lost, restore it, or run rootctl second-cluster remove",
+			Fix: "for a further server of it, create a token there; if it is lost, restore it, or run rootctl second-cluster remove",
 		}
 	case len(s.Planet.World.Roots) >= vl1.MaxRoots:
 		return &join.Refusal{Code: join.CodeRequest, Why: fmt.Sprintf("the planet has %d roots, and devices take no more", vl1.MaxRoots)}
@@ -150,7 +150,7 @@ func names(w *vl1.World, root vl1.Identity) bool {
 func (f *Fleet) ConnectPartner(ctx context.Context, q admin.PartnerAddress) (*admin.FleetStatus, error) {
 	const what = "connect the second cluster"
 	if err := join.CheckAddress(q.Address); err != nil {
-		return nil, admin.Refuse(what, err.Error(), "name the cluster port of one of its members, such as 203.0.113.2:9995")
+		return nil, admin.Refuse(what, err.Error(), "name the cluster port of one of its servers, such as 203.0.113.2:9995")
 	}
 	c, theirs, err := greet(ctx, f.o.Dial, q.Address, f.introduce)
 	if err != nil {
@@ -179,7 +179,7 @@ func whyNotConnect(s *fsm.State, t *records.Trust, theirs *hello, address string
 	inPlanet := s.Planet != nil && names(s.Planet.World, root)
 	switch {
 	case root.Address == s.Cluster.Root.Address:
-		return address + " is a member of this cluster", "name a member of the other one"
+		return address + " is a server of this cluster", "name a server of the other one"
 	case t.Partner != nil && t.Partner.Root != root:
 		return "there is a second cluster already: " + t.Partner.Name, "rootctl second-cluster remove ends the trust in it"
 	case t.Partner == nil && !inPlanet && !vouchedFor(s.Cluster.Root, t, theirs):

@@ -28,7 +28,7 @@ func TestWhoCanBeConnected(t *testing.T) {
 		{name: "the partner at a new address", trust: withBob, greets: hello{Root: bob.Identity}},
 		{name: "a root of the planet", inPlanet: bob.Identity, greets: hello{Root: bob.Identity}},
 		{name: "a partner from after the restored moment", greets: hello{Root: bob.Identity, Voucher: voucher(alice, bob.Identity)}},
-		{name: "this cluster", inPlanet: alice.Identity, greets: hello{Root: alice.Identity}, refusal: "a member of this cluster"},
+		{name: "this cluster", inPlanet: alice.Identity, greets: hello{Root: alice.Identity}, refusal: "a server of this cluster"},
 		{name: "a third cluster", trust: withBob, inPlanet: stranger, greets: hello{Root: stranger}, refusal: "a second cluster already"},
 		{name: "a stranger", inPlanet: bob.Identity, greets: hello{Root: stranger}, refusal: unknown},
 		{name: "the voucher of another root", greets: hello{Root: stranger, Voucher: voucher(alice, bob.Identity)}, refusal: unknown},

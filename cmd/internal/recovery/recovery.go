@@ -138,7 +138,7 @@ func (r *Restore) readSecondCluster(ctx context.Context, e *restore.Evidence, se
 		_, err := place.Archives.List(ctx)
 		return place, err
 	}
-	unread := restore.Copy{Where: "the second cluster " + second.Name, Problem: "no member of it is known"}
+	unread := restore.Copy{Where: "the second cluster " + second.Name, Problem: "no server of it is known"}
 	for _, address := range slices.Sorted(maps.Values(second.Members)) {
 		place, err := open(address)
 		if err == nil {

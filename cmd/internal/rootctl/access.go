@@ -18,7 +18,7 @@ import (
 
 func newAccess(e *env) *cobra.Command {
 	c := group("access", "Show who may use the root",
-		"access shows which devices may use the root. By default, all may. The root relays nothing for a refused device, but still answers its requests for identities. All members apply a change within a second.",
+		"access shows which devices may use the root. By default, all may. The root relays nothing for a refused device, but still answers its requests for identities. All servers apply a change within a second.",
 		newAccessSet(e), newAccessRule(e, "allow"), newAccessRule(e, "deny"), newAccessRule(e, "forget"), newAccessPreview(e))
 	c.Example = "  rootctl access\n  rootctl access -o json"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -161,7 +161,7 @@ func (e *env) refusedText(ctx context.Context, a *admin.AccessEffect) string {
 		fmt.Fprintf(&b, "  and %s more: -o json lists all\n", count(n-listedRefused))
 	}
 	if len(a.Unasked) > 0 {
-		fmt.Fprintf(&b, "these members did not answer, so the list may be incomplete: %s\n", strings.Join(a.Unasked, ", "))
+		fmt.Fprintf(&b, "these servers did not answer, so the list may be incomplete: %s\n", strings.Join(a.Unasked, ", "))
 	}
 	return b.String()
 }

@@ -20,7 +20,7 @@ import (
 
 func newBackup(e *env) *cobra.Command {
 	return group("backup", "Show, change, save and test the backups of the cluster",
-		"A cluster makes full backups on a schedule, and sends every change after them within seconds: to the disks of its members, to a store, and to the "+
+		"A cluster makes full backups on a schedule, and sends every change after them within seconds: to the disks of its servers, to a store, and to the "+
 			"second cluster. rootctl restore does a point-in-time recovery from them.\n\n"+
 			"A full backup is one file with the whole state and the sealed secrets of the cluster. "+
 			"As FILE, \"-\" means standard input, or standard output for save.",
@@ -32,7 +32,7 @@ func newBackupStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Check each copy, and show up to when it can be restored",
-		Long: "status has the members read each copy back, and send again what is missing. It prints the schedule and the results. " +
+		Long: "status has the servers read each copy back, and send again what is missing. It prints the schedule and the results. " +
 			"The exit code is 0 only if the recovery key would restore the present state from each copy, and one copy would survive the cluster.",
 		Example: "  rootctl backup status\n  rootctl backup status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -166,8 +166,8 @@ func newBackupSet(e *env) *cobra.Command {
 		Use:   "set",
 		Short: "Turn backups on, or change their schedule, store or key",
 		Long: "set changes what you name, and turns backups on. It first writes, reads and deletes a file in a new store, and so does the leader. " +
-			"The credentials go into the log, sealed for the members, so every leader has them, and a restored cluster, too. Without any, each member uses those of its machine.\n\n" +
-			"A directory must be the same storage on all members, such as an NFS mount: the leader of the moment writes there.\n\n" +
+			"The credentials go into the log, sealed for the servers, so every leader has them, and a restored cluster, too. Without any, each server uses those of its machine.\n\n" +
+			"A directory must be the same storage on all servers, such as an NFS mount: the leader of the moment writes there.\n\n" +
 			"New keys count for new full backups. Keep the old key as long as there are full backups of it.",
 		Example: "  rootctl backup set --store s3://backups/alice --s3-endpoint https://s3.example.net --s3-credentials s3.keys\n" +
 			"  rootctl backup set --every 1h --history 720h\n  rootctl backup set --new-key recovery.key\n  rootctl backup set --store none",
@@ -185,7 +185,7 @@ func newBackupSet(e *env) *cobra.Command {
 			}
 			return e.print(s, err, func() {
 				if e.printSchedule(s); o.newKey != "" {
-					e.printf("\nMove %s to a safe place away from the members: nothing else opens the backups.\n", o.newKey)
+					e.printf("\nMove %s to a safe place away from the servers: nothing else opens the backups.\n", o.newKey)
 					e.printf("Then check that copy: rootctl backup confirm-key\n")
 					e.printf("If you have a former key, keep it: moments before now need it.\n")
 				}
@@ -207,7 +207,7 @@ func newBackupSet(e *env) *cobra.Command {
 	}
 	o.s3.flags(c)
 	f.Lookup("s3-credentials").Usage = credentialsUsage + // the service cannot read ~/.aws
-		"(default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the role of each member's machine)"
+		"(default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the role of each server's machine)"
 	return c
 }
 
@@ -232,7 +232,7 @@ func (o *backupSetOptions) change(ctx context.Context, e *env, f *pflag.FlagSet)
 		c.History = new(int64(o.history.Seconds()))
 	}
 	if now.Current == nil && (f.Changed("history-size") || f.Changed("seal")) {
-		return nil, &userError{what: "this member knows neither --history-size nor --seal", hint: "upgrade it: rootctl upgrade"}
+		return nil, &userError{what: "this server knows neither --history-size nor --seal", hint: "upgrade it: rootctl upgrade"}
 	}
 	if f.Changed("history-size") {
 		c.HistoryBytes = new(int64(o.historySize))

@@ -59,7 +59,7 @@ func (e *env) confirmKey(ctx context.Context, file string) (status *admin.Backup
 		}
 	}
 	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Status == http.StatusNotFound {
-		return nil, &userError{what: "this member does not support confirm-key", hint: "upgrade it: rootctl upgrade"}
+		return nil, &userError{what: "this server does not support confirm-key", hint: "upgrade it: rootctl upgrade"}
 	}
 	if status == nil {
 		return nil, err

@@ -36,8 +36,8 @@ func newBackupList(e *env) *cobra.Command {
 		Use:   "list [BACKUP]",
 		Short: "List the histories and full backups in a store",
 		Long: "list shows each history in a backup with its machine, its last change and what differs, and then the full backups. " +
-			"Each time that it prints is a value for --at.\n\n" + sourceHelp + " Without BACKUP, list takes the copy on this member.\n\n" +
-			"On a member it needs no key. Elsewhere it lists only the full backups, unless you name the key.",
+			"Each time that it prints is a value for --at.\n\n" + sourceHelp + " Without BACKUP, list takes the copy on this server.\n\n" +
+			"On a server it needs no key. Elsewhere it lists only the full backups, unless you name the key.",
 		Example: "  rootctl backup list /mnt/backup/alice\n  rootctl backup list 203.0.113.4:9995 --recovery-key recovery.key",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return backupList(cmd.Context(), e, e.backupOrOwn(args), &o)
@@ -228,7 +228,7 @@ func newBackupAbandon(e *env) *cobra.Command {
 				return err
 			}
 			if before.Current == nil { // it would take the request for one that turns backups on
-				return &userError{what: "this member knows no histories", hint: "upgrade it: rootctl upgrade"}
+				return &userError{what: "this server knows no histories", hint: "upgrade it: rootctl upgrade"}
 			}
 			if deleteFiles && !yes {
 				if err := e.confirmTyped(deletionWarning(before, args[0]), args[0]); err != nil {

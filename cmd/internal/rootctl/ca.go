@@ -13,14 +13,14 @@ import (
 
 func newCA(e *env) *cobra.Command {
 	return group("ca", "Show and replace the cluster's certificate authority",
-		"The certificate authority (CA) signs the certificates with which members prove their identity to each other.", newCAStatus(e), newCARotate(e))
+		"The certificate authority (CA) signs the certificates with which servers prove their identity to each other.", newCAStatus(e), newCARotate(e))
 }
 
 func newCAStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show which CAs the members trust and use, and when certificates expire",
-		Long: "status shows for each member which CAs it trusts, which one signed its certificate, and which one it signs with, if its data directory has the key. Normally there is one CA; " +
+		Short: "Show which CAs the servers trust and use, and when certificates expire",
+		Long: "status shows for each server which CAs it trusts, which one signed its certificate, and which one it signs with, if its data directory has the key. Normally there is one CA; " +
 			"during a rotation there are two. Each is named by the first digits of its fingerprint.",
 		Example: "  rootctl ca status\n  rootctl ca status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -39,7 +39,7 @@ func (e *env) printCA(st *admin.CAStatus) {
 		row(shortCA(ca.Fingerprint), stamp(ca.Made), stamp(ca.Expires), note)
 	}
 	e.printf("\n")
-	for m, row := range rows(e, st.Members, "MEMBER", "CERTIFICATE BY", "EXPIRES", "TRUSTS", "SIGNS WITH") {
+	for m, row := range rows(e, st.Members, "SERVER", "CERTIFICATE BY", "EXPIRES", "TRUSTS", "SIGNS WITH") {
 		if m.Error != "" {
 			row(m.Name, "-", "-", "-", "-")
 			continue
@@ -69,11 +69,11 @@ func shortCA(fingerprint string) string {
 func caStepText(step string) string {
 	switch step {
 	case admin.CAStepTrust:
-		return "some members do not trust the new CA yet"
+		return "some servers do not trust the new CA yet"
 	case admin.CAStepRenew:
-		return "some members do not have a certificate of the new CA yet"
+		return "some servers do not have a certificate of the new CA yet"
 	case admin.CAStepForget:
-		return "some members still trust the old CA"
+		return "some servers still trust the old CA"
 	}
 	return "done"
 }
@@ -83,9 +83,9 @@ func newCARotate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rotate",
 		Short: "Replace the CA, step by step",
-		Long: "rotate replaces the CA in three steps: all members trust both CAs, all get a certificate of the new one, all stop trusting the old one. Each step waits until all members have " +
-			"completed the one before. Connections stay open, and devices are not affected. All members must run: one that misses a step has to join again.\n\n" +
-			"You can interrupt rotate and run it again on the same member. Afterwards make new join tokens and operators' certificates, because the old ones are invalid, and save a new " +
+		Long: "rotate replaces the CA in three steps: all servers trust both CAs, all get a certificate of the new one, all stop trusting the old one. Each step waits until all servers have " +
+			"completed the one before. Connections stay open, and devices are not affected. All servers must run: one that misses a step has to join again.\n\n" +
+			"You can interrupt rotate and run it again on the same server. Afterwards make new join tokens and operators' certificates, because the old ones are invalid, and save a new " +
 			"backup: old ones contain the key of the old CA.",
 		Example: "  rootctl ca rotate\n  rootctl ca status",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return caRotate(cmd.Context(), e, force, yes) },
@@ -119,7 +119,7 @@ func caRotate(ctx context.Context, e *env, force, yes bool) error {
 		if st.Step == admin.CAStepNone {
 			break
 		}
-		e.note("%s", map[string]string{admin.CAStepRenew: "all members trust the new CA", admin.CAStepForget: "all members have certificates of the new CA"}[st.Step])
+		e.note("%s", map[string]string{admin.CAStepRenew: "all servers trust the new CA", admin.CAStepForget: "all servers have certificates of the new CA"}[st.Step])
 	}
 	if st.Step != admin.CAStepNone {
 		return &userError{what: "the rotation is not complete", err: errors.New(caStepText(st.Step)), hint: "check rootctl ca status, then run this command again"}

@@ -19,15 +19,15 @@ func newChanges(e *env) *cobra.Command {
 	var limit uint
 	var since string
 	c := &cobra.Command{
-		Use:   "changes [ID]",
+		Use:   "audit-log [ID]",
 		Short: "List who changed what, the latest first",
-		Long: "changes lists the audit log: changes by operators, the console and front ends, joins of members, devices that were let in, and " +
+		Long: "audit-log lists changes by operators, the console and front ends, joins of servers, devices that were let in, and " +
 			"sign-ins that were refused. The cluster keeps them for the time of the setting keep_changes.\n\n" +
 			"With an ID, it shows the values before and after that change.\n\n" +
 			"If a command ended with an unknown outcome, this list shows whether its change was made. " +
-			"On a member that a restore has replaced, it lists the changes in that member's own state.",
-		Example: "  rootctl changes\n  rootctl changes --by \"token ci\" --since 7d\n  rootctl changes --what laptop\n" +
-			"  rootctl changes 3f9a1c2e77b0\n  rootctl changes --what 8a1b2c3d4e --limit 0 -o json",
+			"On a server that a restore has replaced, it lists the changes in that server's own state.",
+		Example: "  rootctl audit-log\n  rootctl audit-log --by \"token ci\" --since 7d\n  rootctl audit-log --what laptop\n" +
+			"  rootctl audit-log 3f9a1c2e77b0\n  rootctl audit-log --what 8a1b2c3d4e --limit 0 -o json",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if len(args) > 0 {
 				r, err := e.findChange(cmd.Context(), args[0])
@@ -43,7 +43,7 @@ func newChanges(e *env) *cobra.Command {
 					e.note("no changes")
 					return
 				}
-				for r, row := range rows(e, all, "TIME", "BY", "MEMBER", "ID", "CHANGE") {
+				for r, row := range rows(e, all, "TIME", "BY", "SERVER", "ID", "CHANGE") {
 					row(stamp(r.At), r.By, r.Member, orDash(r.ID), r.What)
 				}
 			})
@@ -63,14 +63,14 @@ func (e *env) findChange(ctx context.Context, id string) (*admin.ChangeRecord, e
 		return nil, err
 	}
 	if len(found) == 0 || id == "" {
-		return nil, &userError{what: "there is no change with the ID " + id, hint: "rootctl changes lists the IDs; to search, use --what"}
+		return nil, &userError{what: "there is no change with the ID " + id, hint: "rootctl audit-log lists the IDs; to search, use --what"}
 	}
 	return &found[0], nil
 }
 
 // printChange prints a change with its values before and after.
 func (e *env) printChange(r *admin.ChangeRecord) {
-	e.fields("time", stamp(r.At), "by", r.By, "member", r.Member, "change", r.What)
+	e.fields("time", stamp(r.At), "by", r.By, "server", r.Member, "change", r.What)
 	if r.Details == nil {
 		e.note("no values are recorded: the change had none, or they were removed to make room")
 		return

@@ -15,7 +15,7 @@ const cascadeHelp = "It lists what was opened with it: invitations, join tokens,
 
 const (
 	noParents     = "what was made with it goes on: only feature level 5 records that"
-	noParentsHint = "rootctl changes shows the invitations, join tokens and webhooks to revoke"
+	noParentsHint = "rootctl audit-log shows the invitations, join tokens and webhooks to revoke"
 )
 
 func addCascade(c *cobra.Command, cascade *bool) {
@@ -86,6 +86,6 @@ func checkCascade(v *admin.Invitation) error {
 	return &userError{
 		what: plural(unrecorded, "device", "devices") + " of this invitation may still be in: " +
 			"before feature level 5, a device did not record its invitation",
-		hint: "rootctl changes --by 'invitation " + v.ID + "' lists them; block them with rootctl network device deauthorize",
+		hint: "rootctl audit-log --by 'invitation " + v.ID + "' lists them; block them with rootctl network device block",
 	}
 }

@@ -161,8 +161,8 @@ func TestManual(t *testing.T) {
 			t.Errorf("help %s.md does not print the page %s: exit code %d, %s", former, name, code, errs)
 		}
 	}
-	if _, out, _ := call(t, "help", "member", "drain"); !strings.Contains(out, "rootctl member drain MEMBER") {
-		t.Errorf("help member drain:\n%s", out)
+	if _, out, _ := call(t, "help", "server", "drain"); !strings.Contains(out, "rootctl server drain SERVER") {
+		t.Errorf("help server drain:\n%s", out)
 	}
 	if code, _, errs := call(t, "help", "nonsense"); code != exitUsage || !strings.Contains(errs, "help topics") {
 		t.Errorf("help nonsense: exit code %d, %s", code, errs)
@@ -171,7 +171,7 @@ func TestManual(t *testing.T) {
 	if code, _, errs := call(t, "man", dir); code != exitOK {
 		t.Fatal(errs)
 	}
-	for _, f := range []string{"man1/rootctl-member-drain.1", "man7/rootd-servers.7"} {
+	for _, f := range []string{"man1/rootctl-server-drain.1", "man7/rootd-servers.7"} {
 		if b, err := os.ReadFile(filepath.Join(dir, f)); err != nil || !strings.Contains(string(b), ".SH") {
 			t.Errorf("%s: %v\n%.300s", f, err, b)
 		}

@@ -60,7 +60,7 @@ func newFakeCluster(d *datadir.Dir) *fakeCluster {
 	c := &fakeCluster{
 		dir: d, tokens: map[join.TokenID]*join.Token{}, used: map[join.TokenID]pki.MemberID{}, keys: map[join.TokenID][32]byte{},
 		members:  []admin.Member{m(1, "m1", "up", "leader", own...), m(2, "m2", "up", "voter", netip.MustParseAddrPort("5.6.7.10:9993")), m(3, "m3", "down", "voter")},
-		settings: []admin.Setting{{Key: "voters", Value: "5", Default: "5", Help: "most members that vote"}, {Key: "feature_level", Value: "1", Default: "1", Help: "what is used"}, {Key: "keep_alive", Value: "6h0m0s", Default: "6h0m0s", Help: "how often"}},
+		settings: []admin.Setting{{Key: "voters", Value: "5", Default: "5", Help: "most servers that vote"}, {Key: "feature_level", Value: "1", Default: "1", Help: "what is used"}, {Key: "keep_alive", Value: "6h0m0s", Default: "6h0m0s", Help: "how often"}},
 	}
 	c.members[0].Published = own
 	c.members[0].Health = &admin.Health{Load: 0.25, CPU: 0.5, Memory: 64 << 20, PacketsPerSecond: 1000, Sessions: 20, DiskFree: 5 << 30}
@@ -141,7 +141,7 @@ func (c *fakeCluster) Check(ctx context.Context, r *join.Request, note func(stri
 			ID: pki.MemberID(m.ID), Name: m.Name, Address: address, Endpoints: m.Endpoints, Version: m.Version, Status: m.Status,
 		})
 		if m.Name == r.Name && pki.MemberID(m.ID) != p.Member {
-			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeName, Why: "another member has the name " + m.Name, Fix: "choose another: --name NAME"})
+			p.Problems = append(p.Problems, &join.Refusal{Code: join.CodeName, Why: "another server has the name " + m.Name, Fix: "choose another: --name NAME"})
 		}
 	}
 	if r.Probe == nil {
@@ -218,7 +218,7 @@ func (s *fakeMember) Members(context.Context) (*admin.Members, error) {
 func (s *fakeMember) find(name string) (int, error) {
 	i := slices.IndexFunc(s.cluster.members, func(m admin.Member) bool { return m.Name == name || fmt.Sprint(m.ID) == name })
 	if i < 0 {
-		return 0, &admin.Error{Status: 404, Why: "there is no member " + name, Hint: "see rootctl member list"}
+		return 0, &admin.Error{Status: 404, Why: "there is no server " + name, Hint: "see rootctl server list"}
 	}
 	return i, nil
 }

@@ -20,7 +20,7 @@ import (
 
 func newConfig(e *env) *cobra.Command {
 	return group("config", "Read and change cluster-wide settings",
-		"Cluster-wide settings are stored in the log and apply to all members. Settings of one machine are in its rootd.toml.",
+		"Cluster-wide settings are stored in the log and apply to all servers. Settings of one machine are in its rootd.toml.",
 		newConfigList(e), newConfigGet(e), newConfigSet(e), newConfigEdit(e), newConfigHistory(e))
 }
 
@@ -65,7 +65,7 @@ func newConfigSet(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "set KEY VALUE",
 		Short:             "Change one setting for the whole cluster",
-		Long:              "set changes a setting for all members at once. The value \"default\" restores the default.",
+		Long:              "set changes a setting for all servers at once. The value \"default\" restores the default.",
 		Example:           "  rootctl config set voters 3\n  rootctl config set member_down_after 1m\n  rootctl config set voters default",
 		ValidArgsFunction: complete(e.settingKeys),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -13,7 +13,7 @@ func newConsole(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console",
 		Short: "Print a link that logs in to the web console",
-		Long: "console prints a link to the web console of this member. The link works once, within ten minutes. Keep it secret: anybody who opens it first is logged in.\n\n" +
+		Long: "console prints a link to the web console of this server. The link works once, within ten minutes. Keep it secret: anybody who opens it first is logged in.\n\n" +
 			"ROLE is viewer (read only), networks (change networks and their devices) or everything.\n\n" +
 			"To log in from anywhere, without this command and without a tunnel, make a token: rootctl api-token create --help.",
 		Example: "  rootctl console\n  rootctl console --name ann --role networks",

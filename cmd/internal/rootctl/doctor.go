@@ -25,11 +25,11 @@ func newDoctor(e *env) *cobra.Command {
 		Use:   "doctor [PLANET|current|-]",
 		Short: "Find out why a root cannot be reached from here, and how to fix it",
 		Long: "doctor sends a HELLO to every endpoint in a planet, as a device on this machine would. It finds blocked UDP, ports that another program uses, " +
-			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a member, or with --address, it also shows each " +
+			"NATs, proxies, wrong clocks, packets that are too large for the network, and broken IPv6. On a server, or with --address, it also shows each " +
 			"problem that rootctl status lists, and what to do about it.\n\n" +
 			"Without PLANET it uses the planet of the rootd or ZeroTier client on this machine. It changes nothing.\n\n" +
 			"Exit codes for monitoring: 0 healthy or only notes, 3 only warnings, 4 problems. 1: the check could not run.",
-		Example: "  sudo rootctl doctor                     # on a member, or on a device with the ZeroTier client\n" +
+		Example: "  sudo rootctl doctor                     # on a server, or on a device with the ZeroTier client\n" +
 			"  rootctl doctor planet                   # on any machine, with a copy of the planet file\n" +
 			"  rootctl doctor planet -o json --ignore nat,clock",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -112,7 +112,7 @@ func (e *env) printDoctor(r *doctor.Report) {
 		return
 	}
 	e.printf("\n")
-	for at, row := range rows(e, r.Endpoints, "ROOT", "ENDPOINT", "ANSWER", "MEMBER", "VERSION", "PLANET") {
+	for at, row := range rows(e, r.Endpoints, "ROOT", "ENDPOINT", "ANSWER", "SERVER", "VERSION", "PLANET") {
 		answer, planet := at.Error, ""
 		if at.Answers {
 			answer = fmt.Sprintf("%.3g ms", at.RTTMillis)

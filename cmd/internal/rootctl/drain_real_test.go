@@ -136,7 +136,7 @@ func TestDrain(t *testing.T) {
 	d.fails("nobody", "member", "drain", "nobody")
 	d.fails("nobody", "member", "drain", "nobody", "--plan")
 	d.fails("nobody", "member", "undrain", "nobody")
-	d.fails("MEMBER", "member", "drain")
+	d.fails("SERVER", "member", "drain")
 	d.fails("invalid argument", "member", "drain", "m1", "--wait", "soon")
 	var plan admin.Drain
 	if err := json.Unmarshal([]byte(d.succeeds("member", "drain", "m1", "--plan", "-o", "json")), &plan); err != nil {
@@ -167,7 +167,7 @@ func TestDrain(t *testing.T) {
 
 	// The last member that accepts peers cannot be drained.
 	d.succeeds("member", "drain", "m2", "--no-wait")
-	d.fails("no other member", "member", "drain", "m3")
+	d.fails("no other server", "member", "drain", "m3")
 	for range 2 {
 		d.succeeds("member", "undrain", "m1")
 		d.succeeds("member", "undrain", "m2")

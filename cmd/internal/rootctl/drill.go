@@ -46,14 +46,14 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "drill [BACKUP]",
 		Short: "Test a backup: restore it into a temporary cluster",
-		Long: "drill restores a backup into a cluster of real members in a temporary directory, compares their state with it, and deletes them. " +
+		Long: "drill restores a backup into a cluster of real servers in a temporary directory, compares their state with it, and deletes them. " +
 			"It prints the age of the backup (RPO: what you would lose) and the time that the restore took (RTO).\n\n" + sourceHelp +
-			" Without BACKUP, drill takes the cluster's store, or if there is none, the copy on this member. " +
-			"On a member it needs no key, and fails if a store or the second cluster lacks a change of the running cluster.\n\n" +
-			"The members run in an empty network namespace, so they reach neither the real cluster nor its devices. This needs Linux, and root or unprivileged user namespaces. " +
+			" Without BACKUP, drill takes the cluster's store, or if there is none, the copy on this server. " +
+			"On a server it needs no key, and fails if a store or the second cluster lacks a change of the running cluster.\n\n" +
+			"The servers run in an empty network namespace, so they reach neither the real cluster nor its devices. This needs Linux, and root or unprivileged user namespaces. " +
 			"While the drill runs, the secrets are in the temporary directory, readable only by its owner.\n\n" +
 			"With --schedule, a timer of systemd repeats the drill once it has passed. rootctl status then warns if the last one has failed.",
-		Example: "  rootctl backup drill alice.rootd --recovery-key backup.key\n  rootctl backup drill alice.rootd --passphrase-file passphrase --members 1 -o json\n" +
+		Example: "  rootctl backup drill alice.rootd --recovery-key backup.key\n  rootctl backup drill alice.rootd --passphrase-file passphrase --servers 1 -o json\n" +
 			"  rootctl backup drill 203.0.113.4:9995 --schedule weekly",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var where string // "": the cluster's store
@@ -62,7 +62,7 @@ func newSnapshotDrill(e *env) *cobra.Command {
 			}
 			switch {
 			case o.members < 1 || o.members > 9:
-				return usageError("--members %d: want 1 to 9", o.members)
+				return usageError("--servers %d: want 1 to 9", o.members)
 			case where == "-":
 				return usageError("drill reads the backup twice: name a file")
 			case o.inside:
@@ -80,8 +80,8 @@ func newSnapshotDrill(e *env) *cobra.Command {
 	f.StringVar(&o.identity, "identity", "", "the root's identity.secret, if the backup does not hold it")
 	f.StringVar(&o.ca, "ca", "", "the cluster's ca.key, if the backup does not hold it")
 	f.StringVar(&o.rootd, "rootd", "", "the rootd to run (default: the one beside rootctl, or the one in PATH)")
-	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each member")
-	f.IntVar(&o.members, "members", o.members, "members of the temporary cluster")
+	f.StringVar(&o.dir, "dir", "", "where to create the temporary directory (default: the system's); it needs room for a copy of the state for each server")
+	f.IntVar(&o.members, "servers", o.members, "servers of the temporary cluster")
 	f.StringVar(&o.schedule, "schedule", "", "repeat the drill: daily, weekly, another calendar event of systemd, or off")
 	f.BoolVar(&o.record, "record", false, "tell the rootd on this machine the result, for rootctl status")
 	f.BoolVar(&o.inside, "inside", false, "")
@@ -182,7 +182,7 @@ func (e *env) chooseDrillBackup(ctx context.Context, o *storeOptions) (string, e
 	case err != nil:
 		return "", &userError{what: "drill: find the cluster's store", err: err, hint: "name it: rootctl backup drill BACKUP"}
 	case where == "":
-		e.note("note: the cluster has no store, so this tests the copy on this member; to test a second cluster, name its HOST:PORT")
+		e.note("note: the cluster has no store, so this tests the copy on this server; to test a second cluster, name its HOST:PORT")
 		return e.backupOrOwn(nil), nil
 	}
 	o.opened = store
@@ -334,11 +334,11 @@ func (d *drilled) print(e *env, withChanges bool) {
 		rpo = "its last change is " + span(s(d.RPO)) + " old"
 	}
 	e.fields(
-		"Drill", "passed: "+plural(d.Members, "member", "members")+" of a temporary cluster got the state of the backup",
+		"Drill", "passed: "+plural(d.Members, "server", "servers")+" of a temporary cluster got the state of the backup",
 		"Backup", fmt.Sprintf("%s of %s, index %d, %s", d.File, stamp(d.Meta.Created), d.Meta.Index, plural(d.Meta.Counts.Peers, "device", "devices")),
 		"Contents", d.Contents,
 		"Cluster", d.Living,
 		"RPO", rpo,
-		"RTO", fmt.Sprintf("%v until the first member served (verified %v, restored %v), %v until all had it", s(d.RTO), s(d.Verified), s(d.Restored), s(d.All)),
+		"RTO", fmt.Sprintf("%v until the first server served (verified %v, restored %v), %v until all had it", s(d.RTO), s(d.Verified), s(d.Restored), s(d.All)),
 	)
 }

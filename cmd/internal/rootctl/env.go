@@ -252,7 +252,7 @@ func newRoot(e *env) *cobra.Command {
 	f.StringVar(&e.dataDir, "data-dir", cmp.Or(e.setting("ROOTD_DATA_DIR"), "/var/lib/rootd"), "data directory of rootd (environment: ROOTD_DATA_DIR)")
 	f.StringVar((*string)(&e.instance), "instance", "", "use a further rootd on this machine: the service rootd@NAME, with /var/lib/rootd-NAME")
 	f.StringVar(&e.socket, "socket", socket, "admin socket of rootd (default: admin.sock in the data directory; environment: ROOTD_SOCKET)")
-	f.StringVar(&e.address, "address", e.setting("ROOTD_ADDRESS"), "control a remote member at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
+	f.StringVar(&e.address, "address", e.setting("ROOTD_ADDRESS"), "control a remote server at this host:port (its cluster port) with --cert (environment: ROOTD_ADDRESS)")
 	f.StringVar(&e.pass, "cert", e.setting("ROOTD_CERT"), "operator certificate from rootctl operator create (environment: ROOTD_CERT)")
 	f.StringVarP(&e.output, "output", "o", "table", "table or json")
 	durationVar(f, &e.timeout, "timeout", 30*time.Second, "longest wait for an answer from rootd")
@@ -344,7 +344,7 @@ func (e *env) remoteClient(address, cert string) *admin.Client {
 }
 
 func readPass(file string) (*pki.Pass, error) {
-	const hint = "make one on a member: rootctl operator create"
+	const hint = "make one on a server: rootctl operator create"
 	broken := func(why, hint string) error { return &pki.Error{Err: pki.ErrBroken, Why: why, Hint: hint} }
 	if file == "" {
 		return nil, broken("--address needs an operator's certificate: --cert FILE", hint)
@@ -378,7 +378,7 @@ func refuseCommands(root *cobra.Command, names []string, system string) {
 		c.Hidden = !c.HasSubCommands()
 		c.Args = cobra.ArbitraryArgs
 		c.RunE = func(c *cobra.Command, _ []string) error {
-			return &userError{what: c.CommandPath() + " does not work on " + system, hint: "run it on the machine of a member"}
+			return &userError{what: c.CommandPath() + " does not work on " + system, hint: "run it on the machine of a server"}
 		}
 	}
 }

@@ -68,7 +68,7 @@ func newFleetStatus(e *env) *cobra.Command {
 		Use:   "status",
 		Short: "Show all clusters on one screen, problems first",
 		Long: "status shows each cluster and sends a HELLO to every endpoint, as a device would. " +
-			"The exit code is 1 if a cluster has a problem: do not stop any member then.",
+			"The exit code is 1 if a cluster has a problem: do not stop any server then.",
 		Example: "  rootctl second-cluster status\n  rootctl second-cluster status --inventory clusters.toml -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if path == "" {
@@ -104,7 +104,7 @@ func newFleetStatus(e *env) *cobra.Command {
 				return err
 			}
 			if unhealthy > 0 {
-				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unhealthy, len(all)), hint: "run rootctl status on the members named above"}
+				return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unhealthy, len(all)), hint: "run rootctl status on the servers named above"}
 			}
 			if p := rollout.DifferentPlanets(observations); p != "" {
 				return &userError{what: p, hint: "wait two minutes, then compare with rootctl second-cluster planet show"}
@@ -122,7 +122,7 @@ func (e *env) printFleet(all []clusterStatus) {
 			e.printf("! %s\n", w)
 		}
 	}
-	for s, row := range rows(e, all, "CLUSTER", "MEMBER", "STATUS", "ROLE", "VERSION", "LAG", "ANSWERS") {
+	for s, row := range rows(e, all, "CLUSTER", "SERVER", "STATUS", "ROLE", "VERSION", "LAG", "ANSWERS") {
 		for _, m := range s.Members {
 			answers := "yes"
 			switch {

@@ -24,7 +24,7 @@ func (e *env) showPartners(ctx context.Context) error {
 	case len(all) == 1:
 		return &userError{what: "there is no second cluster", hint: "rootctl token create --second-cluster adds one; for one that runs, see rootctl second-cluster connect"}
 	case unwell > 0:
-		return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unwell, len(all)), hint: "run rootctl status on the members named above"}
+		return &userError{what: fmt.Sprintf("%d of %d clusters have problems", unwell, len(all)), hint: "run rootctl status on the servers named above"}
 	case len(s.Differs) > 0:
 		return &userError{what: strings.Join(s.Differs, "; ")}
 	}
@@ -54,7 +54,7 @@ func newFleetConnect(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "connect HOST:PORT",
 		Short: "Trust the second cluster of the planet, or say where it is now",
-		Long: "connect makes the cluster with a member at this address the second cluster of this one: they show each other's health and hold each other's backups. " +
+		Long: "connect makes the cluster with a server at this address the second cluster of this one: they show each other's health and hold each other's backups. " +
 			"It must be a root of the planet, or have been connected before.\n\n" +
 			"rootctl join does this by itself. You need connect on both sides for clusters that were made by hand, and on one side after a restore " +
 			"from a backup that is older than the second cluster, if no old address is left.",
@@ -110,7 +110,7 @@ func describePartner(p *admin.ClusterHealth) string {
 	case !p.Answers:
 		return fmt.Sprintf("%s, root %v, DOES NOT ANSWER", p.Name, p.Root)
 	case len(p.Wrong) > 0:
-		return fmt.Sprintf("%s, root %v, %s, UNHEALTHY", p.Name, p.Root, plural(len(p.Members), "member", "members"))
+		return fmt.Sprintf("%s, root %v, %s, UNHEALTHY", p.Name, p.Root, plural(len(p.Members), "server", "servers"))
 	}
-	return fmt.Sprintf("%s, root %v, %s, healthy", p.Name, p.Root, plural(len(p.Members), "member", "members"))
+	return fmt.Sprintf("%s, root %v, %s, healthy", p.Name, p.Root, plural(len(p.Members), "server", "servers"))
 }

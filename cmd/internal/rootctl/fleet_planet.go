@@ -39,7 +39,7 @@ func wrongPlanets(all []heldPlanet, now time.Time) (wrong []string) {
 			wrong = append(wrong, fmt.Sprintf("%s: %s is not in its planet yet", h.cluster, ap))
 		}
 		for _, ap := range next.Removed {
-			wrong = append(wrong, fmt.Sprintf("%s: %s is in its planet, but no member has that endpoint", h.cluster, ap))
+			wrong = append(wrong, fmt.Sprintf("%s: %s is in its planet, but no server has that endpoint", h.cluster, ap))
 		}
 		for _, ap := range next.LeftOut {
 			wrong = append(wrong, fmt.Sprintf("%s: %s does not fit: a planet holds %d endpoints per root", h.cluster, ap, vl1.MaxEndpoints))
@@ -59,7 +59,7 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "show",
 		Short:   "Compare the planets that the clusters hand out",
-		Long:    "show compares the planets of the clusters with each other and with the endpoints of their members. The exit code is 1 if anything differs.",
+		Long:    "show compares the planets of the clusters with each other and with the endpoints of their servers. The exit code is 1 if anything differs.",
 		Example: "  rootctl second-cluster planet show --inventory clusters.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.withPlanets(cmd.Context(), path, func(_ *rollout.Clients, all []heldPlanet) error {
@@ -76,7 +76,7 @@ func newFleetPlanetShow(e *env) *cobra.Command {
 					return err
 				}
 				if len(wrong) > 0 {
-					return &userError{what: "the planets of the clusters differ or are out of date", hint: "wait two minutes if members have just changed; otherwise use rootctl second-cluster planet prepare, planet sign, second-cluster planet publish"}
+					return &userError{what: "the planets of the clusters differ or are out of date", hint: "wait two minutes if servers have just changed; otherwise use rootctl second-cluster planet prepare, planet sign, second-cluster planet publish"}
 				}
 				return nil
 			})
@@ -94,7 +94,7 @@ func (e *env) printPlanets(all []heldPlanet, wrong []string) {
 		row(h.cluster, h.root.Address.String(), h.planet.WorldID, fmt.Sprint(h.planet.Timestamp), h.planet.Fingerprint, fmt.Sprint(h.planet.Roots), fmt.Sprint(h.planet.Endpoints))
 	}
 	if len(wrong) == 0 {
-		e.printf("\none planet, with all endpoints of all members\n")
+		e.printf("\none planet, with all endpoints of all servers\n")
 	}
 }
 
@@ -118,8 +118,8 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 	var path, out string
 	c := &cobra.Command{
 		Use:   "prepare",
-		Short: "Write the next planet, unsigned, from the endpoints of all members",
-		Long: "prepare writes a planet with the current endpoints of all members, and adds clusters that are missing. A planet holds at most 4 roots with 32 endpoints each. " +
+		Short: "Write the next planet, unsigned, from the endpoints of all servers",
+		Long: "prepare writes a planet with the current endpoints of all servers, and adds clusters that are missing. A planet holds at most 4 roots with 32 endpoints each. " +
 			"Sign it with planet sign where the key is, then publish it with second-cluster planet publish.",
 		Example: "  rootctl second-cluster planet prepare --inventory clusters.toml --out planet.new\n  rootctl planet sign planet.new --key planet.key\n  rootctl second-cluster planet publish planet.new --inventory clusters.toml",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -129,7 +129,7 @@ func newFleetPlanetPrepare(e *env) *cobra.Command {
 					return err
 				}
 				if next == nil {
-					e.printf("nothing to do: the planet has all endpoints of all members\n")
+					e.printf("nothing to do: the planet has all endpoints of all servers\n")
 					return nil
 				}
 				if err := mayReplace(out, next, held); err != nil {
@@ -177,7 +177,7 @@ func nextFleetPlanet(all []heldPlanet, now time.Time) (held, next *vl1.World, er
 		if len(n.LeftOut) > 0 {
 			return nil, nil, &userError{
 				what: fmt.Sprintf("cluster %s has %d endpoints too many (%s): a planet holds %d per root", h.cluster, len(n.LeftOut), joinAddrs(n.LeftOut), vl1.MaxEndpoints),
-				hint: "give its members fewer endpoints",
+				hint: "give its servers fewer endpoints",
 			}
 		}
 		next, changed = n.World, changed || n.Changed()

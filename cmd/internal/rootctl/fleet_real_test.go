@@ -204,7 +204,7 @@ func (w *documentedFleet) guarded(fleet string) {
 	w.refused("--allow-outage overrides this", drain...)
 	w.refused(why, append([]string{"snapshot", "restore", archive, "--yes"}, alice...)...)
 	w.refused(" (--allow-outage overrides this)", append([]string{"member", "remove", "a3", "--dry-run"}, alice...)...)
-	w.refused("bob: member b3 is down", "fleet", "status", "--fleet", fleet)
+	w.refused("bob: server b3 is down", "fleet", "status", "--fleet", fleet)
 	w.rootd["3/alice"].Kill()
 	w.refused("not begun: ", "restart", "--fleet", fleet, "--yes")
 	w.eventually(append([]string{"snapshot", "restore", archive, "--yes", "--alone", "--force"}, alice...)...)

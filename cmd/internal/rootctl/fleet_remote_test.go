@@ -22,8 +22,8 @@ func TestFleetOverPorts(t *testing.T) {
 	}
 	defer c.Close()
 	for cluster, want := range map[string]string{
-		"alice": "cannot reach the member at 127.0.0.1:1: --cert: there is no file alice.pem",
-		"bob":   "cannot reach the member at 127.0.0.1:1: --cert: there is no file mine.pem",
+		"alice": "cannot reach the server at 127.0.0.1:1: --cert: there is no file alice.pem",
+		"bob":   "cannot reach the server at 127.0.0.1:1: --cert: there is no file mine.pem",
 		"carol": "cannot reach rootd at /nowhere/admin.sock: there is no such socket",
 	} {
 		if _, err := c.Of[cluster][0].Status(t.Context()); err == nil || !strings.Contains(err.Error(), want) {

@@ -53,7 +53,7 @@ func Follow() {
 		err = syscall.Exec(file, append([]string{"rootctl"}, os.Args[1:]...), environment)
 	}
 	if err != nil {
-		e.note("warning: this rootctl is older than the member, and cannot run the member's own: %v", err)
+		e.note("warning: this rootctl is older than the server, and cannot run the server's own: %v", err)
 		e.note("hint: install the rootctl of that version, or let root trust its key: sudo rootctl upgrade trust KEY")
 	}
 }
@@ -180,7 +180,7 @@ func (e *env) trustAsRoot(add program.Keys, removeIDs ...string) error {
 // offerKeysToRoot is [env.trustAsRoot] for a job that must not fail for it: a container may have a read-only /etc.
 func (e *env) offerKeysToRoot(keys program.Keys) {
 	if err := e.trustAsRoot(keys); err != nil {
-		e.note("warning: under sudo, rootctl will not follow an upgrade of this member: %v", err)
+		e.note("warning: under sudo, rootctl will not follow an upgrade of this server: %v", err)
 		e.note("hint: make %s writable, and run sudo rootctl upgrade trust KEY", serviceKeysDir)
 	}
 }

@@ -25,19 +25,25 @@ func addCommands(root *cobra.Command, e *env) {
 	add("The cluster", newConfig(e), newRestart(e), newLeader(e), newCA(e), newFleet(e))
 	add("Disaster recovery", newRestore(e), newRecover(e))
 	add("The root and its planet", newPeer(e), newPlanet(e), newUpstream(e), newIdentity(e))
-	add("Steering devices to members", newExplain(e), newGeo(e), newRTT(e), newSteering(e))
+	add("Steering devices to servers", newExplain(e), newGeo(e), newRTT(e), newSteering(e))
 	root.AddCommand(newVersion(e), newCompletion(e), newMan(e))
 
-	// Former names keep working, but no help shows them.
-	former := map[string]*cobra.Command{"snapshot": newSnapshot(e), "peer": newPeer(e), "fleet": newFleet(e), "pages": newPages(e)}
-	for name, c := range former {
-		c.Use, c.Hidden = name, true
-		root.AddCommand(c)
-	}
+	addFormer(root, map[string]*cobra.Command{
+		"snapshot": newSnapshot(e), "peer": newPeer(e), "fleet": newFleet(e), "pages": newPages(e),
+		"member": newMember(e), "changes": newChanges(e),
+	})
 	root.SetGlobalNormalizationFunc(presentFlagName)
 	for _, r := range renamedFlags {
 		c, _, _ := root.Find(strings.Fields(r.command)) // TestRenamedFlags finds them all
 		renameFlag(c, r.former, r.name)
+	}
+}
+
+// addFormer adds commands under their former names. They keep working, but no help shows them.
+func addFormer(parent *cobra.Command, former map[string]*cobra.Command) {
+	for name, c := range former {
+		c.Use, c.Hidden = name+strings.TrimPrefix(c.Use, c.Name()), true
+		parent.AddCommand(c)
 	}
 }
 
@@ -48,6 +54,10 @@ func presentFlagName(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return "recovery-key"
 	case "fleet":
 		return "inventory"
+	case "member":
+		return "server"
+	case "members":
+		return "servers"
 	}
 	return pflag.NormalizedName(name)
 }
@@ -70,6 +80,7 @@ func (r *roleFlag) Set(name string) error {
 var renamedFlags = []struct{ command, former, name string }{
 	{"token create", "expires", "ttl"},
 	{"planet link", "expires", "ttl"},
+	{"server drain", "plan", "dry-run"},
 	{"member drain", "plan", "dry-run"},
 	{"upgrade", "plan", "dry-run"},
 	{"restart", "plan", "dry-run"},

@@ -72,8 +72,10 @@ func TestReleasedCommands(t *testing.T) {
 
 // TestHelpHasOneWordForOneThing keeps the former words out of the help of all visible commands.
 func TestHelpHasOneWordForOneThing(t *testing.T) {
-	former := regexp.MustCompile(`(?i)(^|[^\w.])(peers?|snapshots?|archives?|fleet|partner|the pages|other cluster)([^\w-]|$)`)
-	otherMeanings := strings.NewReplacer("zerotier-cli peers", "", "archive of a release", "")
+	former := regexp.MustCompile(`(?i)(^|[^\w.])(peers?|snapshots?|archives?|fleet|partner|the pages|other cluster|` +
+		`members?|deauthoriz\w*|shut.out|rootctl changes|network rules)([^\w.-]|\.\s|\.?$)`)
+	otherMeanings := strings.NewReplacer("zerotier-cli peers", "", "archive of a release", "",
+		"JSON of networks and members", "") // as ZeroTier Central calls devices
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Hidden || c.Name() == "help" {
@@ -88,6 +90,18 @@ func TestHelpHasOneWordForOneThing(t *testing.T) {
 		}
 	}
 	walk(newRoot(&env{getenv: func(string) string { return "" }}))
+}
+
+func TestFormerNamesOfFlags(t *testing.T) {
+	for _, flag := range []string{"--server", "--member"} {
+		c, _, err := newRoot(&env{getenv: func(string) string { return "" }}).Find([]string{"device", "list"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := c.ParseFlags([]string{flag, "ams1"}); err != nil || c.Flag("server").Value.String() != "ams1" {
+			t.Errorf("device list %s has no effect: %v", flag, err)
+		}
+	}
 }
 
 func TestViewerIsLookInTheAPI(t *testing.T) {

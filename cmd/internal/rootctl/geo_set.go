@@ -19,9 +19,9 @@ func newGeoSet(e *env) *cobra.Command {
 	limit := 5 * time.Minute
 	c := &cobra.Command{
 		Use:   "set FILE|URL|none",
-		Short: "Give all members a database of locations",
-		Long: "set gives the cluster a City database in the MaxMind format, plain or as .gz or .tar.gz, and waits until all members that are up use it. " +
-			"They find their own positions in it, and later members get it by themselves. A member with geo.database in its rootd.toml keeps that.\n\n" +
+		Short: "Give all servers a database of locations",
+		Long: "set gives the cluster a City database in the MaxMind format, plain or as .gz or .tar.gz, and waits until all servers that are up use it. " +
+			"They find their own positions in it, and later servers get it by themselves. A server with geo.database in its rootd.toml keeps that.\n\n" +
 			"The leader downloads a URL again every day. {month} in it stands for the year and the month, such as 2026-12. The URL is sealed in the log, " +
 			"because it may hold a licence key.",
 		Example: "  rootctl geo set GeoLite2-City.mmdb\n  rootctl geo set 'https://download.db-ip.com/free/dbip-city-lite-{month}.mmdb.gz'\n  rootctl geo set none",
@@ -33,7 +33,7 @@ func newGeoSet(e *env) *cobra.Command {
 			return e.print(db, err, func() { e.fields("database", describeGeoDatabase(db)) })
 		},
 	}
-	durationVar(c.Flags(), &limit, "wait", limit, "longest wait for the members; 0: do not wait")
+	durationVar(c.Flags(), &limit, "wait", limit, "longest wait for the servers; 0: do not wait")
 	return c
 }
 
@@ -42,7 +42,7 @@ func (e *env) setGeoDatabase(ctx context.Context, source string) (*admin.GeoData
 	case source == "none":
 		return e.rootd().RemoveGeoDatabase(ctx)
 	case strings.Contains(source, "://"):
-		e.note("the member downloads and checks the database")
+		e.note("the server downloads and checks the database")
 		return e.rootd().SetGeoDatabase(ctx, &admin.GeoDatabaseFile{FromURL: true, Body: strings.NewReader(source)})
 	}
 	if _, err := safefs.Stat(source); err != nil {
@@ -78,7 +78,7 @@ func (e *env) awaitGeoDatabase(ctx context.Context, db *admin.GeoDatabase, limit
 		return nil
 	}
 	return &userError{
-		what: "the cluster has the database, but these members do not use it yet: " + strings.Join(lacking, ", "),
+		what: "the cluster has the database, but these servers do not use it yet: " + strings.Join(lacking, ", "),
 		hint: "rootctl geo status there shows why; geo.database in rootd.toml takes its place",
 	}
 }

@@ -40,7 +40,7 @@ func newInit(e *env) *cobra.Command {
 	var o initOptions
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Create a root: identity, planet, signing key, the first member of a cluster",
+		Short: "Create a root: identity, planet, signing key, the first server of a cluster",
 		Long: "init makes the data directory of a root: its identity, a planet that names it, the key that signs the planet, and the certificate " +
 			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it is running.\n\n" +
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
@@ -49,8 +49,8 @@ func newInit(e *env) *cobra.Command {
 			"reach the root again within seconds. init also finds the planet and its signing key " +
 			"where docker-zerotier-planet and ZTNET keep them. " +
 			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
-			"After a disaster, --from BACKUP rebuilds the first member of a lost cluster: same identity, planet key, networks and settings, in a " +
-			"new epoch. All other machines join as usual. Members of the old epoch are refused if they come back. " + sourceHelp,
+			"After a disaster, --from BACKUP rebuilds the first server of a lost cluster: same identity, planet key, networks and settings, in a " +
+			"new epoch. All other machines join as usual. Servers of the old epoch are refused if they come back. " + sourceHelp,
 		Example: "  rootctl init\n  rootctl init --endpoint 203.0.113.1:9993 --endpoint [2001:db8::1]:9993\n" +
 			"  rootctl init --data-dir /srv/root --name ams --endpoint 203.0.113.1:9993\n" +
 			"  rootctl init --identity /var/lib/zerotier-one --key current.c25519\n" +
@@ -71,9 +71,9 @@ func newInit(e *env) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
-	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the member's name); with --from: which one, if the store has several")
-	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this member for the planet; may be repeated (default: guessed from the network interfaces)")
+	f.StringVar(&o.name, "name", "", "name of this server (default: the host name)")
+	f.StringVar(&o.cluster, "cluster", "", "name of the new cluster, up to 64 bytes (default: the server's name); with --from: which one, if the store has several")
+	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port of this server for the planet; may be repeated (default: guessed from the network interfaces)")
 	o.second.flag(f, "none")
 	f.StringVar(&o.identity, "identity", "", "use this identity.secret, or that of the zerotier-one with this home directory, instead of a new one")
 	f.StringVar(&o.planet, "planet", "", "use this planet file instead of a new one; needs --identity")
@@ -314,7 +314,7 @@ func (e *env) printInit(d *datadir.Dir, own []netip.AddrPort, keyAdded bool, upg
 	}
 	e.fields(
 		"root", d.Identity.Address.String(),
-		"member", d.Meta.Name,
+		"server", d.Meta.Name,
 		"cluster", d.Meta.ClusterLabel()+" "+d.Meta.Cluster,
 		"planet", filepath.Join(d.Path, datadir.FilePlanet)+", world "+worldID(d.Planet.ID)+", fingerprint "+d.Fingerprint(),
 		"endpoints", joinAddrs(own),

@@ -42,16 +42,16 @@ type initFrom struct {
 func (o *initFrom) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.path, "from", "", "start with the state in this backup: a full backup, a store, or HOST:PORT of the second cluster")
-	f.StringVar(&o.address, "address", "", "with --from: host:port where other members reach this one (default: the first endpoint's address, port 9995)")
+	f.StringVar(&o.address, "address", "", "with --from: host:port where other servers reach this one (default: the first endpoint's address, port 9995)")
 	f.StringVar(&o.ca, "ca", "", "with --from: the cluster's ca.key, if the backup does not hold it")
 	o.unseal.flags(c, "with --from: ")
 	o.source.flags(c, "with --from: ")
 	f.BoolVar(&o.dryRun, "dry-run", false, "with --from: read and check everything, show the plan, change nothing")
-	f.BoolVar(&o.force, "force", false, "with --from: restore even if the cluster is running; its members stop serving")
+	f.BoolVar(&o.force, "force", false, "with --from: restore even if the cluster is running; its servers stop serving")
 	f.BoolVar(&o.yes, "yes", false, "with --from: skip the confirmation prompt")
 	f.BoolVar(&o.readmit, "readmit", false, "with --from: "+readmitUsage)
 	f.StringVar(&o.unattended, "unattended", "", "for rootd: refuse unless the evidence is clear; the value identifies its settings")
-	f.StringArrayVar(&o.formerMembers, "former-member", nil, "for rootd: also ask the member at this host:port")
+	f.StringArrayVar(&o.formerMembers, "former-member", nil, "for rootd: also ask the server at this host:port")
 	f.BoolVar(&o.isDrill, "only-this-backup", false, "for a drill: read no other copy")
 	for _, name := range []string{"unattended", "former-member", "only-this-backup"} {
 		_ = f.MarkHidden(name) // it exists
@@ -124,10 +124,10 @@ func initializeFrom(ctx context.Context, e *env, o initOptions) error {
 		return err
 	}
 	if out.upgradesErr != nil { // a second run could not add the keys, so it must not take this for an interruption
-		const text = "the cluster is restored, but this member has no key for upgrades; start it, and run rootctl upgrade trust KEY: %w"
+		const text = "the cluster is restored, but this server has no key for upgrades; start it, and run rootctl upgrade trust KEY: %w"
 		return errors.Join(fmt.Errorf(text, out.upgradesErr), datadir.EndRestore(e.dataDir))
 	}
-	e.note("upgrades: this member %s", out.upgrades)
+	e.note("upgrades: this server %s", out.upgrades)
 	e.noteWebPort()
 	if o.start.on {
 		var d *datadir.Dir
@@ -177,7 +177,7 @@ func (e *env) confirmedRestore(ctx context.Context, o *initOptions, given snapsh
 			e.note(planHasChanged)
 		}
 		e.printFounding(out)
-		const effect = "This begins a new epoch of the cluster; no other member of it may serve any more."
+		const effect = "This begins a new epoch of the cluster; no other server of it may serve any more."
 		if err := e.confirmTyped(effect, out.ClusterName); err != nil {
 			return nil, nil, err
 		}
@@ -216,7 +216,7 @@ func (e *env) planRestore(ctx context.Context, o *initOptions, source *sourced, 
 			out.beyondState = planBeyondState(s, o)
 			policy, commands := backup.Restored(s, o.noBackups)
 			if policy.On {
-				out.Backups = "the disks of the members"
+				out.Backups = "the disks of the servers"
 			}
 			if policy.On && policy.Store != nil {
 				out.Backups += " and " + policy.Store.Where
@@ -354,7 +354,7 @@ func (e *env) showFounding(f *restored) error {
 }
 
 func (e *env) printRestored(f *restored) {
-	e.printf("\nDone: the cluster is restored in %s, and this machine is its only member.\n\nNext:\n", f.DataDir)
+	e.printf("\nDone: the cluster is restored in %s, and this machine is its only server.\n\nNext:\n", f.DataDir)
 	if f.Running {
 		e.printStep(1, "rootd is running as the service "+e.instance.Unit()+". Check it:", e.commandLine("status"))
 	} else {
@@ -362,7 +362,7 @@ func (e *env) printRestored(f *restored) {
 	}
 	if f.Join != "" {
 		machines := plural(f.lostMembers()-1, "machine", "machines")
-		e.printf("  2. To add the other members again, run this command on %s, each with an empty data directory:\n\n", machines)
+		e.printf("  2. To add the other servers again, run this command on %s, each with an empty data directory:\n\n", machines)
 		e.printf("  sudo rootctl join %s\n\n", f.Join)
 	} else {
 		e.printStep(2, addMembersStep, e.commandLine("token create"))
@@ -394,7 +394,7 @@ func (e *env) printFounding(f *restored) {
 		"known devices", count(f.Peers),
 		"contents", f.Contents,
 		"verified", fmt.Sprintf("in %.1f s", f.Duration),
-		"member", fmt.Sprintf("%s, ID %d, %s", f.Name, f.Member, f.Address),
+		"server", fmt.Sprintf("%s, ID %d, %s", f.Name, f.Member, f.Address),
 		"planet", "world "+f.Planet.WorldID,
 		"signing key", key,
 	)

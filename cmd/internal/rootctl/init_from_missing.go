@@ -44,8 +44,8 @@ func planBeyondState(s *fsm.State, o *initOptions) (b beyondState) {
 func missingKeys(trusted, doubtful program.Keys, spare *program.Spare) (missing []string) {
 	switch {
 	case len(trusted) == 0:
-		missing = append(missing, "the key that signs upgrades: this member uses a key of this machine. "+
-			"A second cluster follows once its members trust that key; rootctl upgrade trust prints it")
+		missing = append(missing, "the key that signs upgrades: this server uses a key of this machine. "+
+			"A second cluster follows once its servers trust that key; rootctl upgrade trust prints it")
 	case !trusted.Signs(spare.Secret):
 		missing = append(missing, "the secret of upgrade key "+strings.Join(trusted.IDs(), " or ")+": sign programs where you keep it")
 	}

@@ -52,13 +52,13 @@ func newJoin(e *env) *cobra.Command {
 	var o joinOptions
 	c := &cobra.Command{
 		Use:   "join TOKEN|-",
-		Short: "Make this machine a member of a running cluster",
+		Short: "Add this machine to a running cluster",
 		Long: "join adds this machine to the cluster that issued the token (rootctl token create). It checks the cluster's identity against the token, creates its own key, " +
-			"receives its certificate and the root's identity, and writes the data directory. Then it starts the service, and waits until the member has caught up " +
-			"and votes. The members tell it its public address if it is behind a NAT.\n\n" +
-			"With a token for a second cluster, the machine becomes the first member of that cluster instead.\n\n" +
-			"You can interrupt join at any point and run it again with the same token: it continues, and never creates a second member.\n\n" +
-			"Before the members admit this machine, they test its endpoints and its cluster port, and it tests their cluster ports. " +
+			"receives its certificate and the root's identity, and writes the data directory. Then it starts the service, and waits until the server has caught up " +
+			"and votes. The servers tell it its public address if it is behind a NAT.\n\n" +
+			"With a token for a second cluster, the machine becomes the first server of that cluster instead.\n\n" +
+			"You can interrupt join at any point and run it again with the same token: it continues, and never creates a second server.\n\n" +
+			"Before the servers admit this machine, they test its endpoints and its cluster port, and it tests their cluster ports. " +
 			"So no other program may use those ports. --force joins without these tests.\n\n" +
 			"To hide the token from other users of this machine, pass - and give it on standard input, or set " + tokenVariable + ".",
 		Example: "  rootctl join rootd-join-1.AQAA...\n  rootctl join rootd-join-1.AQAA... --endpoint 203.0.113.7:9993 --endpoint [2001:db8::7]:9993\n" +
@@ -66,7 +66,7 @@ func newJoin(e *env) *cobra.Command {
 			"  rootctl join rootd-join-1.AQAA... --name ams1 --address ams1.example.net:9995 --start",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 && e.getenv(tokenVariable) == "" {
-				return &userError{what: "TOKEN is missing", hint: "create one on a member: rootctl token create", usage: true}
+				return &userError{what: "TOKEN is missing", hint: "create one on a server: rootctl token create", usage: true}
 			}
 			if len(args) > 1 {
 				return usageError("more than one argument: is there a space in the token?")
@@ -83,18 +83,18 @@ func newJoin(e *env) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&o.name, "name", "", "name of this member (default: the host name)")
-	f.StringVar(&o.address, "address", "", "host:port where other members reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
-	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for devices; may be repeated (default: from the network interfaces, or as the members see it)")
-	o.second.flag(f, "on a terminal, 443 if the other members reach it; otherwise none")
+	f.StringVar(&o.name, "name", "", "name of this server (default: the host name)")
+	f.StringVar(&o.address, "address", "", "host:port where other servers reach this one by TCP and UDP (default: the first endpoint's address, port 9995)")
+	f.StringSliceVar(&o.endpoints, "endpoint", nil, "public address:port for devices; may be repeated (default: from the network interfaces, or as the servers see it)")
+	o.second.flag(f, "on a terminal, 443 if the other servers reach it; otherwise none")
 	o.upgradeKey.add(c, "those of the cluster's leader")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show the result and every reason for a refusal; change nothing")
 	f.BoolVar(&o.force, "force", false, "join without testing the endpoints and the cluster ports")
-	f.BoolVar(&o.returns, "return", false, "take the place of the member that had this endpoint, if it is down: for a lost data directory")
+	f.BoolVar(&o.returns, "return", false, "take the place of the server that had this endpoint, if it is down: for a lost data directory")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
-	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the member's name)")
+	f.StringVar(&o.cluster, "cluster", "", "name of the second cluster, if the token is for one (default: the server's name)")
 	o.start.add(c)
-	durationVar(f, &o.wait, "wait", 10*time.Minute, "longest wait for the member to catch up and be promoted; 0: do not wait. "+
+	durationVar(f, &o.wait, "wait", 10*time.Minute, "longest wait for the server to catch up and be promoted; 0: do not wait. "+
 		"Without --start and --wait, join waits only if rootd is already running")
 	return c
 }
@@ -124,7 +124,7 @@ func joinCluster(ctx context.Context, e *env, o *joinOptions, args []string) err
 			return err
 		}
 	} else {
-		e.note("%s is already a member of this cluster: %s (ID %d)", e.dataDir, d.Meta.Name, d.Meta.Member)
+		e.note("%s is already a server of this cluster: %s (ID %d)", e.dataDir, d.Meta.Name, d.Meta.Member)
 		if o.dryRun {
 			return nil
 		}
@@ -328,12 +328,12 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 	table := e.output != "json"
 	keys, _ := program.ReadKeys(d.Path) // a damaged file counts as none
 	if table {
-		e.printf("Done: this machine is member %s, ID %d.\n", d.Meta.Name, d.Meta.Member)
+		e.printf("Done: this machine is server %s, ID %d.\n", d.Meta.Name, d.Meta.Member)
 	}
 	if table && (!o.planShown || founded) { // a second cluster has a new root, which the plan does not show
 		e.printf("\n")
 		e.fields(
-			"member", fmt.Sprintf("%s, ID %d", d.Meta.Name, d.Meta.Member),
+			"server", fmt.Sprintf("%s, ID %d", d.Meta.Name, d.Meta.Member),
 			"cluster", d.Meta.ClusterLabel()+" "+d.Meta.Cluster,
 			"root", d.Identity.Address.String(),
 			"directory", d.Path,
@@ -382,7 +382,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		e.planetHint(ctx, d.Planet)
 		e.noteStoreDirectory(ctx)
 		if len(m.Members) == 2 {
-			e.printf("\nNext, add a third member, so that any one can fail:\n  %s\n", e.commandLine("token create"))
+			e.printf("\nNext, add a third server, so that any one can fail:\n  %s\n", e.commandLine("token create"))
 		} else {
 			e.printf("\nNext, check the cluster:\n  %s\n", e.commandLine("status"))
 		}
@@ -393,7 +393,7 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 		return err
 	}
 	e.printProblems(status.ListProblems())
-	e.printf("\nThis is the second cluster. To add a member to it:\n  %s\n", e.commandLine("token create"))
+	e.printf("\nThis is the second cluster. To add a server to it:\n  %s\n", e.commandLine("token create"))
 	return nil
 }
 
@@ -425,7 +425,7 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 	case r.Token.SecondCluster:
 		member += ", the first of a second cluster"
 	case p.ReturnsAs != "":
-		member += ", in the place of the member of that name"
+		member += ", in the place of the server of that name"
 	case p.Again:
 		member += fmt.Sprintf(", ID %d: continues an interrupted join", p.Member)
 	case p.Member != 0:
@@ -434,13 +434,13 @@ func (e *env) printPlan(o *joinOptions, r *join.Options, p *join.Plan, delta *ad
 	e.fields(
 		"cluster", p.ClusterName+" "+p.Cluster,
 		"root", p.Root.String(),
-		"member", member,
+		"server", member,
 		"address", r.Address,
 		"endpoints", joinAddrs(r.Endpoints),
 		"directory", e.dataDir,
 		"upgrades", describeTrust(o.upgradeKey.or(p.UpgradeKeys).Keys),
 	)
-	e.printf("\nMembers:\n")
+	e.printf("\nServers:\n")
 	for m, row := range rows(e, p.Members, "NAME", "ID", "STATUS", "VERSION", "ADDRESS", "ENDPOINTS") {
 		row(m.Name, m.ID.String(), orDash(m.Status), orDash(m.Version), orDash(m.Address), orDash(joinAddrs(m.Endpoints)))
 	}
@@ -521,9 +521,9 @@ func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.D
 			continue
 		}
 		if ctx.Err() != nil {
-			return state, &userError{what: "stopped waiting", err: errors.New(state), hint: "the member continues in the background; run the same command again, or rootctl member list"}
+			return state, &userError{what: "stopped waiting", err: errors.New(state), hint: "the server continues in the background; run the same command again, or rootctl server list"}
 		}
-		return state, &userError{what: fmt.Sprintf("not ready after %s", limit), err: errors.New(state), hint: "the member continues in the background; see journalctl -u rootd and rootctl member list"}
+		return state, &userError{what: fmt.Sprintf("not ready after %s", limit), err: errors.New(state), hint: "the server continues in the background; see journalctl -u rootd and rootctl server list"}
 	}
 }
 
@@ -556,7 +556,7 @@ func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster strin
 	}
 	for _, f := range m.Removed {
 		if f.ID == id {
-			return "", false, &userError{what: fmt.Sprintf("member %s was removed from the cluster at %s", f.Name, stamp(f.At)), hint: "to join again: stop rootd, move the data directory away, and use a new token"}
+			return "", false, &userError{what: fmt.Sprintf("server %s was removed from the cluster at %s", f.Name, stamp(f.At)), hint: "to join again: stop rootd, move the data directory away, and use a new token"}
 		}
 	}
 	switch {
@@ -569,7 +569,7 @@ func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster strin
 	case self.AppliedIndex == 0 || self.Lag > caughtUp:
 		return fmt.Sprintf("catching up: %s entries applied, %s to go", count(self.AppliedIndex), count(self.Lag)), false, nil
 	case m.MaxVoters > 0 && voters >= m.MaxVoters:
-		return fmt.Sprintf("standing by, up to date: %d members vote already", voters), true, nil
+		return fmt.Sprintf("standing by, up to date: %d servers vote already", voters), true, nil
 	}
 	return "caught up, waiting to be promoted", false, nil
 }

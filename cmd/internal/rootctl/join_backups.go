@@ -12,12 +12,12 @@ import (
 func (e *env) noteStoreDirectory(ctx context.Context) {
 	backups, err := e.rootd().BackupStatus(ctx)
 	if err != nil {
-		e.note("note: cannot tell whether this member needs a directory for the backups: %v; see rootctl backup status", err)
+		e.note("note: cannot tell whether this server needs a directory for the backups: %v; see rootctl backup status", err)
 		return
 	}
 	if dir := storeDirectory(backups); dir != "" {
 		e.note("note: backups go to the directory %s. Mount the same storage on this machine, and let the service write there. "+
-			"Otherwise they fail whenever this member leads", dir)
+			"Otherwise they fail whenever this server leads", dir)
 	}
 }
 

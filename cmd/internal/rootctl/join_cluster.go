@@ -24,7 +24,7 @@ func (e *env) findJoin(token *join.Token) (*datadir.JoinFound, error) {
 		return &datadir.JoinFound{Dir: d}, nil
 	}
 	return nil, &userError{
-		what: e.dataDir + " belongs to member " + d.Meta.Name + " of cluster " + d.Meta.ClusterLabel(),
+		what: e.dataDir + " belongs to server " + d.Meta.Name + " of cluster " + d.Meta.ClusterLabel(),
 		hint: "use another machine; or, for both clusters on this one, add --instance NAME",
 	}
 }

@@ -203,7 +203,7 @@ func TestJobsKilledAtEachWrite(t *testing.T) {
 		})
 	})
 	t.Run("recover", func(t *testing.T) {
-		killAtEachWrite(t, c.rootctl, "is already the only member", func(dataDir string) []string {
+		killAtEachWrite(t, c.rootctl, "is already the only server", func(dataDir string) []string {
 			if out, err := exec.Command("cp", "-a", first.DataDir, dataDir).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}

@@ -19,20 +19,20 @@ import (
 )
 
 func newMember(e *env) *cobra.Command {
-	return group("member", "Manage the members of the cluster",
-		"MEMBER is a name or an ID.", newMemberList(e), newMemberShow(e), newMemberRemove(e), newMemberPromote(e), newMemberDemote(e), newMemberAuto(e),
+	return group("server", "Manage the servers of the cluster",
+		"SERVER is a name or an ID.", newMemberList(e), newMemberShow(e), newMemberRemove(e), newMemberPromote(e), newMemberDemote(e), newMemberAuto(e),
 		newMemberDrain(e), newMemberUndrain(e), newMemberReadmit(e), newMemberWeight(e), newMemberSite(e))
 }
 
 func newMemberList(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the members with status, role and version",
-		Long: "list prints the members as the answering member sees them.\n\n" +
+		Short: "List the servers with status, role and version",
+		Long: "list prints the servers as the answering server sees them.\n\n" +
 			"STATUS is joining (admitted but never started), up, suspect (no report for a moment) or down (its devices have moved). " +
 			"\"up unreachable\" means that devices cannot reach one of its endpoints. " +
-			"\"down without its log\" means that it runs and waits for rootctl member readmit. ROLE is leader, voter or nonvoter (catching up or standby). LAG is the number of log entries that it has not applied.",
-		Example: "  rootctl member list\n  rootctl member list -o json | jq -r '.members[] | select(.status != \"up\").name'",
+			"\"down without its log\" means that it runs and waits for rootctl server readmit. ROLE is leader, voter or nonvoter (catching up or standby). LAG is the number of log entries that it has not applied.",
+		Example: "  rootctl server list\n  rootctl server list -o json | jq -r '.members[] | select(.status != \"up\").name'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			m, err := e.rootd().Members(cmd.Context())
 			return e.print(m, err, func() { e.printMembers(m) })
@@ -76,7 +76,7 @@ func (e *env) printFailovers(all []admin.Rescue) {
 		if r.Restored {
 			what = "restored"
 		}
-		e.printf("failover: %s %s with %s: %s moved here, %s to other members, %s on the way, %s not reached\n",
+		e.printf("failover: %s %s with %s: %s moved here, %s to other servers, %s on the way, %s not reached\n",
 			what, ago(e.now(), r.At), plural(r.Peers, "device", "devices"),
 			count(r.Arrived), count(r.Elsewhere), count(r.Waiting), count(r.GivenUp))
 	}
@@ -98,9 +98,9 @@ func statusText(m *admin.Member) string {
 
 func newMemberShow(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:               "show MEMBER",
-		Short:             "Show one member: health, endpoints, reachability",
-		Example:           "  rootctl member show ams1\n  rootctl member show 3 -o json",
+		Use:               "show SERVER",
+		Short:             "Show one server: health, endpoints, reachability",
+		Example:           "  rootctl server show ams1\n  rootctl server show 3 -o json",
 		RunE:              func(cmd *cobra.Command, args []string) error { return memberShow(cmd.Context(), e, args[0]) },
 		ValidArgsFunction: complete(e.memberNames),
 	}
@@ -115,10 +115,10 @@ func memberShow(ctx context.Context, e *env, name string) error {
 	if m == nil {
 		for _, f := range all.Removed {
 			if f.Name == name || strconv.Itoa(int(f.ID)) == name {
-				return &userError{what: fmt.Sprintf("member %s was removed at %s", f.Name, stamp(f.At))}
+				return &userError{what: fmt.Sprintf("server %s was removed at %s", f.Name, stamp(f.At))}
 			}
 		}
-		return &userError{what: fmt.Sprintf("there is no member %s", name), hint: "see rootctl member list"}
+		return &userError{what: fmt.Sprintf("there is no server %s", name), hint: "see rootctl server list"}
 	}
 	return e.print(m, nil, func() { e.printMember(m) })
 }
@@ -138,7 +138,7 @@ func (e *env) printMember(m *admin.Member) {
 		up = fmt.Sprintf("%s (epoch %d)", stamp(m.Up), m.Epoch)
 	}
 	pairs := []string{
-		"member", fmt.Sprintf("%s, ID %d", m.Name, m.ID),
+		"server", fmt.Sprintf("%s, ID %d", m.Name, m.ID),
 		"status", statusText(m) + ", last report " + ago(e.now(), m.LastReport),
 		"role", orDash(m.Role) + voteWanted(m),
 		"weight", weightText(m),
@@ -175,15 +175,15 @@ func newMemberRemove(e *env) *cobra.Command {
 	var o admin.RemoveOptions
 	var yes bool
 	c := &cobra.Command{
-		Use:   "remove MEMBER",
-		Short: "Remove a member from the cluster permanently",
-		Long: "remove moves the member's devices to other members, takes its vote and revokes its certificate. Its ID is never reused. " +
+		Use:   "remove SERVER",
+		Short: "Remove a server from the cluster permanently",
+		Long: "remove moves the server's devices to other servers, takes its vote and revokes its certificate. Its ID is never reused. " +
 			"To come back, the machine joins with a new token and an empty data directory.\n\n" +
-			"A member that is up is removed only with --force, and its rootd then stops by itself. " +
+			"A server that is up is removed only with --force, and its rootd then stops by itself. " +
 			"Do not stop one of only two voters: the other one cannot remove it alone. " +
 			"A removal that would lose the quorum is always refused. --dry-run shows the effect. " +
 			"The endpoints stay in the planet until the next one is published.",
-		Example:           "  rootctl member remove ams1 --dry-run\n  rootctl member remove ams1\n  rootctl member remove 3 --force --yes",
+		Example:           "  rootctl server remove ams1 --dry-run\n  rootctl server remove ams1\n  rootctl server remove 3 --force --yes",
 		RunE:              func(cmd *cobra.Command, args []string) error { return memberRemove(cmd.Context(), e, args[0], o, yes) },
 		ValidArgsFunction: complete(e.memberNames),
 	}
@@ -223,7 +223,7 @@ func memberRemove(ctx context.Context, e *env, name string, o admin.RemoveOption
 		return err
 	}
 	if !r.Done && !o.Force && len(r.Problems) > 0 {
-		return &userError{what: "remove member " + r.Member.Name + ": would be refused", hint: "use --force to override"}
+		return &userError{what: "remove server " + r.Member.Name + ": would be refused", hint: "use --force to override"}
 	}
 	return nil
 }
@@ -266,7 +266,7 @@ func (e *env) printRemoval(r *admin.Removal) {
 	if r.Done {
 		verb = "is removed"
 	}
-	e.printf("member %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
+	e.printf("server %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
 		plural(r.Peers, "device was", "devices were"), count(r.VotersLeft), count(r.VotersNeeded))
 	if r.Done {
 		return // --force has overridden the problems
@@ -282,7 +282,7 @@ func (e *env) printAfterRemoval(ctx context.Context, r *admin.Removal) {
 		e.printf("its rootd stops by itself; on its machine, run systemctl disable --now rootd and delete the data directory\n")
 	}
 	if r.Self { // this member gets no more entries of the log
-		e.printf("\nplanet: run rootctl planet status on another member\n")
+		e.printf("\nplanet: run rootctl planet status on another server\n")
 		return
 	}
 	e.planetHint(ctx, nil)
@@ -299,12 +299,12 @@ func (e *env) memberNames(ctx context.Context, _ string) (out []string) {
 func newMemberPromote(e *env) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use:   "promote MEMBER",
-		Short: "Make a member a permanent voter",
-		Long: "promote makes a standby a voter until you demote it. If the setting voters allows no more, another member becomes a standby. " +
-			"Normally the cluster chooses the voters; member auto returns to that. A member that is not up is promoted only with --force, " +
+		Use:   "promote SERVER",
+		Short: "Make a server a permanent voter",
+		Long: "promote makes a standby a voter until you demote it. If the setting voters allows no more, another server becomes a standby. " +
+			"Normally the cluster chooses the voters; server auto returns to that. A server that is not up is promoted only with --force, " +
 			"and never if the quorum would need it.",
-		Example:           "  rootctl member promote ams1",
+		Example:           "  rootctl server promote ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.printRole(e.rootd().PromoteMember(cmd.Context(), args[0], force))
@@ -317,11 +317,11 @@ func newMemberPromote(e *env) *cobra.Command {
 func newMemberDemote(e *env) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use:   "demote MEMBER",
-		Short: "Make a member a permanent non-voter",
-		Long: "demote makes a voter a standby until you promote it or use member auto. A leader first transfers its leadership. " +
+		Use:   "demote SERVER",
+		Short: "Make a server a permanent non-voter",
+		Long: "demote makes a voter a standby until you promote it or use server auto. A leader first transfers its leadership. " +
 			"demote is refused if the quorum would be lost, and needs --force if the remaining voters could not survive the loss of one.",
-		Example:           "  rootctl member demote ams1",
+		Example:           "  rootctl server demote ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.printRole(e.rootd().DemoteMember(cmd.Context(), args[0], force))
@@ -333,11 +333,11 @@ func newMemberDemote(e *env) *cobra.Command {
 
 func newMemberAuto(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "auto MEMBER",
-		Short: "Let the cluster decide whether a member votes",
-		Long: "auto undoes member promote and member demote. The cluster promotes stable standbys until it has the number of voters in the setting voters, " +
+		Use:   "auto SERVER",
+		Short: "Let the cluster decide whether a server votes",
+		Long: "auto undoes server promote and server demote. The cluster promotes stable standbys until it has the number of voters in the setting voters, " +
 			"and replaces voters that stay down.",
-		Example:           "  rootctl member auto ams1",
+		Example:           "  rootctl server auto ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.printRole(e.rootd().LeaveVote(cmd.Context(), args[0]))
@@ -347,23 +347,23 @@ func newMemberAuto(e *env) *cobra.Command {
 
 func newMemberReadmit(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "readmit MEMBER",
-		Short: "Let a member that lost its log start with an empty one",
-		Long: "A member that has lost its log (raft/ in its data directory) must not vote, because it has forgotten its earlier votes. It waits after the start. " +
-			"readmit removes its vote, lets it copy the state from the leader, and returns the vote once the member is stable. " +
-			"Its name, ID, certificate and endpoints stay the same. readmit is refused if the member is not waiting, or if most other voters are not up.",
-		Example:           "  rootctl member list\n  rootctl member readmit ams1",
+		Use:   "readmit SERVER",
+		Short: "Let a server that lost its log start with an empty one",
+		Long: "A server that has lost its log (raft/ in its data directory) must not vote, because it has forgotten its earlier votes. It waits after the start. " +
+			"readmit removes its vote, lets it copy the state from the leader, and returns the vote once the server is stable. " +
+			"Its name, ID, certificate and endpoints stay the same. readmit is refused if the server is not waiting, or if most other voters are not up.",
+		Example:           "  rootctl server list\n  rootctl server readmit ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := e.rootd().ReadmitMember(cmd.Context(), args[0])
-			return e.print(m, err, func() { e.printf("member %s starts with an empty log; it votes again once it is stable\n", m.Name) })
+			return e.print(m, err, func() { e.printf("server %s starts with an empty log; it votes again once it is stable\n", m.Name) })
 		},
 	}
 }
 
 func (e *env) printRole(m *admin.Member, err error) error {
 	return e.print(m, err, func() {
-		e.printf("member %s is a %s now%s\n", m.Name, orDash(m.Role), voteWanted(m))
+		e.printf("server %s is a %s now%s\n", m.Name, orDash(m.Role), voteWanted(m))
 	})
 }
 
@@ -391,18 +391,18 @@ func newLeader(e *env) *cobra.Command {
 func newLeaderPrefer(e *env) *cobra.Command {
 	var none bool
 	c := &cobra.Command{
-		Use:   "prefer MEMBER... | --none",
+		Use:   "prefer SERVER... | --none",
 		Short: "Set the preferred leaders, best first",
-		Long: "By default, the member with the shortest round trips to a quorum leads. prefer overrides that. " +
-			"The leadership moves to the first of the named members that has been healthy for ten minutes. " +
-			"Other members lead only while none of these can. The list replaces the former one; --none clears it.",
+		Long: "By default, the server with the shortest round trips to a quorum leads. prefer overrides that. " +
+			"The leadership moves to the first of the named servers that has been healthy for ten minutes. " +
+			"Other servers lead only while none of these can. The list replaces the former one; --none clears it.",
 		Example: "  rootctl leader prefer fra1 ams1\n  rootctl leader prefer --none",
 		Args: func(_ *cobra.Command, args []string) error {
 			switch {
 			case none && len(args) > 0:
-				return usageError("--none and members exclude each other")
+				return usageError("--none and servers exclude each other")
 			case !none && len(args) == 0:
-				return usageError("MEMBER is missing")
+				return usageError("SERVER is missing")
 			}
 			return nil
 		},
@@ -429,15 +429,15 @@ func newLeaderPrefer(e *env) *cobra.Command {
 
 func newLeaderTransfer(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:   "transfer [MEMBER]",
+		Use:   "transfer [SERVER]",
 		Short: "Transfer the leadership to another voter",
-		Long: "transfer makes another voter the leader. Without MEMBER it chooses the most up-to-date one. Devices are not affected. " +
+		Long: "transfer makes another voter the leader. Without SERVER it chooses the most up-to-date one. Devices are not affected. " +
 			"A leader does this automatically when it is stopped.",
 		Example:           "  rootctl leader transfer\n  rootctl leader transfer ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := e.rootd().TransferLeadership(cmd.Context(), strings.Join(args, ""))
-			return e.print(m, err, func() { e.printf("member %s is the leader now\n", m.Name) })
+			return e.print(m, err, func() { e.printf("server %s is the leader now\n", m.Name) })
 		},
 	}
 }
@@ -455,15 +455,15 @@ func newMemberDrain(e *env) *cobra.Command {
 	var plan, noWait, alone bool
 	var timeout time.Duration
 	c := &cobra.Command{
-		Use:   "drain MEMBER",
-		Short: "Move all devices of a member to other members",
-		Long: "drain moves each device to the member that is best for it, as fast as the cluster can, or at the rate of the setting " +
+		Use:   "drain SERVER",
+		Short: "Move all devices of a server to other servers",
+		Long: "drain moves each device to the server that is best for it, as fast as the cluster can, or at the rate of the setting " +
 			"steering_moves_per_second if that is set, and sends no new devices here. " +
 			"It waits until all active devices have moved. Devices that are offline move when they come back. " +
-			"The member stays drained, also after a restart, until rootctl member undrain. " +
+			"The server stays drained, also after a restart, until rootctl server undrain. " +
 			"drain is refused during an upgrade, and while no other root of the planet could serve the devices; --allow-outage overrides the latter.\n\n" +
 			"--dry-run changes nothing. It shows how many devices would move where, and how their latency would change.",
-		Example:           "  rootctl member drain ams1 --dry-run\n  rootctl member drain ams1 --wait 10m && systemctl restart rootd",
+		Example:           "  rootctl server drain ams1 --dry-run\n  rootctl server drain ams1 --wait 10m && systemctl restart rootd",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if plan {
@@ -485,15 +485,15 @@ func newMemberDrain(e *env) *cobra.Command {
 
 func newMemberUndrain(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:               "undrain MEMBER",
-		Short:             "Let a drained member serve devices again",
-		Long:              "undrain ends a drain. Devices return as steering finds this member better for them.",
-		Example:           "  rootctl member undrain ams1",
+		Use:               "undrain SERVER",
+		Short:             "Let a drained server serve devices again",
+		Long:              "undrain ends a drain. Devices return as steering finds this server better for them.",
+		Example:           "  rootctl server undrain ams1",
 		ValidArgsFunction: complete(e.memberNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d, err := e.rootd().SetDrain(cmd.Context(), args[0], false, admin.DrainOptions{})
 			return e.print(d, err, func() {
-				e.printf("member %s takes devices again; %s attached to it\n", d.Member, plural(d.Attached, "device is", "devices are"))
+				e.printf("server %s takes devices again; %s attached to it\n", d.Member, plural(d.Attached, "device is", "devices are"))
 			})
 		},
 	}
@@ -502,7 +502,7 @@ func newMemberUndrain(e *env) *cobra.Command {
 func (e *env) drainPlan(ctx context.Context, name string) error {
 	d, err := e.rootd().Drain(ctx, name, true)
 	return e.print(d, err, func() {
-		e.printf("member %s has %s, %s\n\n", d.Member, plural(d.Attached, "device", "devices"), activeText(d))
+		e.printf("server %s has %s, %s\n\n", d.Member, plural(d.Attached, "device", "devices"), activeText(d))
 		for p, row := range rows(e, d.Plan, "TO", "DEVICES", "ROUND TRIP NOW", "THEN", "LONGEST") {
 			before, after, longest := "-", "-", "-"
 			if p.Known > 0 {
@@ -511,7 +511,7 @@ func (e *env) drainPlan(ctx context.Context, name string) error {
 			row(cmp.Or(p.Target, "(none: they stay)"), count(p.Peers), before, after, longest)
 		}
 		if len(d.Open) == 0 {
-			e.note("! no other member can take the devices: one must be up, in the planet, and not draining")
+			e.note("! no other server can take the devices: one must be up, in the planet, and not draining")
 		}
 		e.note("devices with IPv4 and IPv6 count twice; round trips are medians")
 	})
@@ -535,7 +535,7 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 		return err
 	}
 	if noWait {
-		return e.print(d, nil, func() { e.printf("member %s is draining; %s\n", d.Member, activeText(d)) })
+		return e.print(d, nil, func() { e.printf("server %s is draining; %s\n", d.Member, activeText(d)) })
 	}
 	began, first := e.now(), d.Active
 	whole, progress := ctx, wait.Progress{Patience: drainPatience}
@@ -563,16 +563,16 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 	case err != nil:
 		return err
 	case d.State == admin.DrainNone:
-		return &userError{what: fmt.Sprintf("the drain of member %s was stopped by another operator", d.Member)}
+		return &userError{what: fmt.Sprintf("the drain of server %s was stopped by another operator", d.Member)}
 	case d.Active != 0:
 		return &userError{
-			what: fmt.Sprintf("member %s is not drained: %s", d.Member, activeText(d)), err: errNotDrained,
-			hint: "run the same command again to keep waiting, or stop the drain with rootctl member undrain",
+			what: fmt.Sprintf("server %s is not drained: %s", d.Member, activeText(d)), err: errNotDrained,
+			hint: "run the same command again to keep waiting, or stop the drain with rootctl server undrain",
 		}
 	}
 	line.done()
 	return e.print(d, nil, func() {
-		e.printf("member %s is drained after %s: no active device is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
+		e.printf("server %s is drained after %s: no active device is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
 		if d.Attached > 0 {
 			e.printf("; %s offline devices will attach elsewhere when they return", count(d.Attached))
 		}

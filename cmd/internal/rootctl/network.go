@@ -16,7 +16,7 @@ import (
 
 func newNetwork(e *env) *cobra.Command {
 	return group("network", "Create and manage virtual networks",
-		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every member answers the devices.\n\n"+
+		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every server answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
 		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
 		newNetworkAdopt(e), newNetworkController(e),

@@ -32,7 +32,7 @@ func newNetworkAdopt(e *env) *cobra.Command {
 		Use:   "adopt DIR|URL|FILE...",
 		Short: "Take over the networks of a zerotier-one, or of ZeroTier Central",
 		Long: "adopt reads the networks and devices in controller.d of a home directory of zerotier-one, and creates them here with the same IDs, addresses and rules. " +
-			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every member answers for it. " +
+			"If the controller's identity differs from the root's, the cluster takes over that identity too, and every server answers for it. " +
 			"adopt checks everything first, then takes all of it or nothing. It warns of what it cannot take over. " +
 			"It changes nothing in the directory. Devices on the planet of this cluster need no change. If the controller used another planet, " +
 			"adopt offers it as the upstream, and then its devices need none either.\n\n" +

@@ -3,6 +3,7 @@ package rootctl
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,11 +13,13 @@ import (
 )
 
 func newNetworkDevice(e *env) *cobra.Command {
-	return group("device", "List, authorize and deauthorize the devices of a network",
+	c := group("device", "List, authorize and block the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
 		newDeviceList(e), newDeviceShow(e), newDeviceImport(e), newDeviceGive(e),
-		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceDeauthorize(e)), e.changing(newDeviceName(e)),
-		newDeviceSet(e), e.changing(newDeviceForget(e)))
+		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceBlock(e)), e.changing(newDeviceUnblock(e)),
+		e.changing(newDeviceName(e)), newDeviceSet(e), e.changing(newDeviceForget(e)))
+	addFormer(c, map[string]*cobra.Command{"deauthorize": e.changing(newDeviceBlock(e))})
+	return c
 }
 
 func (e *env) devices(ctx context.Context, n *admin.Network) ([]admin.Device, error) {
@@ -47,8 +50,10 @@ func deviceState(d *admin.Device) string {
 	case d.Lapsed:
 		return "expired"
 	}
-	return "blocked (shut out)" // scripts look for the second term, which is also in the name of the command "person shut-out"
+	return stateBlocked
 }
+
+const stateBlocked = "blocked (shut out)" // scripts look for the former term
 
 // accessEnd returns when a device leaves its network, or "".
 func accessEnd(d *admin.Device) string {
@@ -123,17 +128,16 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 
 func orNone(ips string) string { return cmp.Or(ips, "no IP addresses") }
 
-func newDeviceDeauthorize(e *env) *cobra.Command {
+func newDeviceBlock(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:        "deauthorize NETWORK DEVICE...",
-		SuggestFor: []string{"block"},
-		Short:      "Block devices: revoke their access to a network",
-		Long: "deauthorize revokes the access of devices: all other devices in the network refuse them within 3 seconds. " +
+		Use:   "block NETWORK DEVICE...",
+		Short: "Block devices: revoke their access to a network",
+		Long: "block revokes the access of devices: all other devices in the network refuse them within 3 seconds. " +
 			"Of more than 60 running devices, each is told to stop at once, but the others learn of only 1,000 a minute. " +
-			"They keep their names and addresses, in case you authorize them again. " +
+			"They keep their names and addresses, in case you unblock them. " +
 			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
-			"A public network keeps nobody out, so deauthorize is refused there.",
-		Example:           "  rootctl network device deauthorize home laptop",
+			"A public network keeps nobody out, so block is refused there.",
+		Example:           "  rootctl network device block home laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			change := &admin.DevicesCommand{Names: args[1:], Lists: true}
@@ -154,6 +158,42 @@ func newDeviceDeauthorize(e *env) *cobra.Command {
 			})
 		},
 	}
+}
+
+func newDeviceUnblock(e *env) *cobra.Command {
+	c := newDeviceAuthorize(e)
+	c.Use, c.Short = "unblock NETWORK DEVICE...", "Give blocked devices access again"
+	c.Long = "unblock authorizes devices that are blocked, with their names and addresses. The tags and the end that an invitation " +
+		"or a sign-in had given them do not come back.\n\n" +
+		"It refuses a device that waits, has expired or is unknown: use authorize for that."
+	c.Example = "  rootctl network device unblock home laptop\n  rootctl network device unblock home guest --for 8h"
+	c.PreRunE = func(cmd *cobra.Command, args []string) error { return e.checkBlocked(cmd.Context(), args[0], args[1:]) }
+	return c
+}
+
+// checkBlocked returns an error if one of the devices is without access for another reason than a block.
+func (e *env) checkBlocked(ctx context.Context, network string, names []string) error {
+	change := &admin.DevicesCommand{Names: names, Lists: true, Brief: true}
+	change.Authorized = true
+	change.Mark(&change.Authorized)
+	trial, err := e.rootd().RunNetworkCommand(ctx, &admin.NetworkCommand{Network: network, Devices: change, DryRun: true})
+	if err != nil {
+		return err
+	}
+	for i := range trial.DevicesBefore {
+		d := &trial.DevicesBefore[i]
+		state := deviceState(d)
+		if d.Created.IsZero() && !d.Waiting {
+			state = "unknown"
+		}
+		if !d.Authorized && !d.NotKeptOut && state != stateBlocked {
+			return &userError{
+				what: fmt.Sprintf("cannot unblock %s: it is %s, not blocked", cmp.Or(d.Name, d.Address.String()), state),
+				hint: "nothing was changed; to give it access, run rootctl network device authorize",
+			}
+		}
+	}
+	return nil
 }
 
 func countWithAccess(devices []admin.Device) (n int) {

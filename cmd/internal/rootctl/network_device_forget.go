@@ -15,7 +15,7 @@ func newDeviceForget(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "forget NETWORK [DEVICE...]",
 		Short: "Remove devices from a network, with their names and addresses",
-		Long: "forget deauthorizes devices and deletes all their data. A device that still tries to join is treated like a new one.\n\n" +
+		Long: "forget revokes the access of devices and deletes all their data. A device that still tries to join is treated like a new one.\n\n" +
 			"Name the devices, or select them with the filters of list. With filters, forget shows the devices and asks first. " +
 			"--offline-for counts only the time in which the cluster was running, and leaves out devices that have never connected.\n\n" +
 			"Forgetting a blocked device ends its block, so filters leave out blocked devices unless you give --state blocked.",
@@ -103,8 +103,8 @@ func (e *env) selectKnownDevices(ctx context.Context, n *admin.Network, filter *
 	devices, err := e.selectDevices(ctx, n, filter)
 	if asksWhoIsOffline := filter.OfflineSeconds > 0 || filter.State == admin.DeviceOffline; asksWhoIsOffline && anyMaybeOnline(devices) {
 		return nil, &userError{
-			what: "nothing was forgotten: a member does not answer, and devices that seem offline may be connected to it",
-			hint: "start or remove that member; rootctl status shows which one it is",
+			what: "nothing was forgotten: a server does not answer, and devices that seem offline may be connected to it",
+			hint: "start or remove that server; rootctl status shows which one it is",
 		}
 	}
 	return devices, err

@@ -202,7 +202,7 @@ func (e *env) printDeviceList(n *admin.Network, devices []admin.Device) {
 	clones.print(e)
 	e.noteUnmoved(n, devices)
 	if anyMaybeOnline(devices) {
-		e.note("note: a member does not answer, so devices that are listed as offline may be connected to it")
+		e.note("note: a server does not answer, so devices that are listed as offline may be connected to it")
 	}
 }
 

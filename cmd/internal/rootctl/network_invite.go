@@ -46,7 +46,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 		Short: "Print an install command that adds a device to a network",
 		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link for phones. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
-			"Devices must reach TCP port 443 of this member. Anybody who has the command can use it, and the cluster cannot show it again.",
+			"Devices must reach TCP port 443 of this server. Anybody who has the command can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +
 			"  rootctl network invite home --gateway 192.168.7.0/24\n" +
 			"  rootctl network invite ci --uses 10000 --ttl 90d --ephemeral --tag role=runner",

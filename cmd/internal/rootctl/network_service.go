@@ -18,7 +18,7 @@ import (
 
 func newNetworkService(e *env) *cobra.Command {
 	return group("service", "Offer DNS and forwarded ports to the devices of a network",
-		"A service has an address in the network. Every member of the cluster answers there, so devices reach it as long as one member runs.",
+		"A service has an address in the network. Every server of the cluster answers there, so devices reach it as long as one server runs.",
 		newServiceAdd(e), newServiceList(e), newServiceSet(e), newServiceRemove(e), newServiceInstall(e))
 }
 
@@ -29,7 +29,7 @@ type serviceOptions struct {
 
 func (o *serviceOptions) flags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringArrayVar(&o.to, "to", nil, "[PORT=]ADDRESS:PORT[/tcp|/udp][@MEMBER]: where members reach the service; can be repeated")
+	f.StringArrayVar(&o.to, "to", nil, "[PORT=]ADDRESS:PORT[/tcp|/udp][@SERVER]: where servers reach the service; can be repeated")
 	f.BoolVar(&o.dns, "dns", false, "answer DNS queries about the network")
 	f.StringArrayVar(&o.resolvers, "resolver", nil, "DNS server that answers for all other names, or \"off\"; can be repeated")
 	f.StringArrayVar(&o.addresses, "address", nil, "address of the service in the network (default: a free one); can be repeated")
@@ -37,8 +37,8 @@ func (o *serviceOptions) flags(c *cobra.Command) {
 	f.BoolVar(&o.proxy, "proxy-protocol", false, "begin connections with a PROXY protocol header, which holds the address of the device")
 }
 
-const serviceTo = "--to names where members reach the service, by address and port. Without /tcp or /udp both are forwarded. 80=10.0.0.5:8080 forwards port 80 to another port. " +
-	"10.1.0.5:443@fra1 applies only to member fra1, so each member can use the nearest copy of the service."
+const serviceTo = "--to names where servers reach the service, by address and port. Without /tcp or /udp both are forwarded. 80=10.0.0.5:8080 forwards port 80 to another port. " +
+	"10.1.0.5:443@fra1 applies only to server fra1, so each server can use the nearest copy of the service."
 
 func newServiceAdd(e *env) *cobra.Command {
 	var o serviceOptions
@@ -63,7 +63,7 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 	name, given := strings.ToLower(name), cmd.Flags().Changed
 	o.dns = o.dns || name == "dns" && len(o.to) == 0 && !given("dns")
 	if !o.dns && strings.Join(o.to, "") == "" {
-		return &userError{usage: true, what: "--to is missing", hint: "name where members reach " + name + ", such as --to 10.0.0.5:443; or add --dns for the DNS server of the network"}
+		return &userError{usage: true, what: "--to is missing", hint: "name where servers reach " + name + ", such as --to 10.0.0.5:443; or add --dns for the DNS server of the network"}
 	}
 	there := false
 	before, after, err := e.changeServices(cmd.Context(), network, func(n *admin.Network, c *admin.Change) error {
@@ -128,7 +128,7 @@ func (e *env) warnInside(n *admin.Network, s *admin.NetworkService) {
 	for _, f := range s.Forwards {
 		to, _ := netip.ParseAddrPort(f.To)
 		if slices.ContainsFunc(n.Routes, func(r admin.NetworkRoute) bool { return !r.Via.IsValid() && r.Target.Contains(to.Addr()) }) {
-			e.note("warning: %s is in network %s itself, which members reach only with a ZeroTier client of their own", to.Addr(), nameOf(n))
+			e.note("warning: %s is in network %s itself, which servers reach only with a ZeroTier client of their own", to.Addr(), nameOf(n))
 			return
 		}
 	}
@@ -208,7 +208,7 @@ func (o *serviceOptions) applyTags(n *admin.Network, c *admin.Change) error {
 	}
 	named, err := admin.ReadAll(admin.SplitTags(words...), n.ParseTag)
 	if err != nil {
-		return &userError{what: "--tag", err: err, hint: "rootctl network rules show " + nameOf(n) + " lists the tags", usage: true}
+		return &userError{what: "--tag", err: err, hint: "rootctl network policy show " + nameOf(n) + " lists the tags", usage: true}
 	}
 	c.ServiceTags = append(slices.DeleteFunc(slices.Clone(kept), func(t admin.DeviceTag) bool {
 		return slices.ContainsFunc(named, func(o admin.DeviceTag) bool { return o.ID == t.ID })

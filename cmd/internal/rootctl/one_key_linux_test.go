@@ -125,7 +125,7 @@ func TestLostUpgradeKey(t *testing.T) {
 	const notice = "the key that signs upgrades"
 	c.says(false, notice, "status")
 	c.lose()
-	c.says(true, notice+" is on member m1, which is down", "status")
+	c.says(true, notice+" is on server m1, which is down", "status")
 	c.succeeds("member", "remove", "m1", "--yes", "--force")
 	c.says(true, "which is gone: run rootctl upgrade trust --recovery-key", "status")
 	c.must(1, "--recovery-key", c.upgrade()...)

@@ -20,7 +20,7 @@ import (
 
 func newOperator(e *env) *cobra.Command {
 	return group("operator", "Manage remote access with rootctl",
-		"An operator has a short-lived certificate, with which rootctl --address HOST:PORT --cert FILE controls any member over its cluster port.",
+		"An operator has a short-lived certificate, with which rootctl --address HOST:PORT --cert FILE controls any server over its cluster port.",
 		newOperatorCreate(e), newOperatorList(e), newOperatorRevoke(e))
 }
 
@@ -35,11 +35,11 @@ func newOperatorCreate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Make a certificate for an operator",
-		Long: "create writes a new key and its certificate to one file: keep it secret. The certificate gives access to the admin API of all members until it expires or is revoked. Run create on a " +
-			"member, as root or as the user of rootd.\n\n" +
+		Long: "create writes a new key and its certificate to one file: keep it secret. The certificate gives access to the admin API of all servers until it expires or is revoked. Run create on a " +
+			"server, as root or as the user of rootd.\n\n" +
 			"With --read-only, the certificate allows no changes.",
 		Example: "  rootctl operator create ann --out ann.pem\n  rootctl operator create watch --read-only --ttl 720h\n" +
-			"  rootctl member list --address ams1.example.net:9995 --cert ann.pem",
+			"  rootctl server list --address ams1.example.net:9995 --cert ann.pem",
 		RunE: func(cmd *cobra.Command, args []string) error { return operatorCreate(cmd.Context(), e, args[0], &o) },
 	}
 	f := c.Flags()
@@ -154,7 +154,7 @@ func newOperatorRevoke(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "revoke NAME",
 		Short:   "Revoke an operator's certificates",
-		Long:    "revoke invalidates all certificates of an operator at all members, and ends their connections and logins. " + cascadeHelp,
+		Long:    "revoke invalidates all certificates of an operator at all servers, and ends their connections and logins. " + cascadeHelp,
 		Example: "  rootctl operator revoke ann",
 		ValidArgsFunction: complete(func(ctx context.Context, _ string) (out []string) {
 			list, _ := e.rootd().Operators(ctx)

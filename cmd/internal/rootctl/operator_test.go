@@ -103,7 +103,7 @@ func (s *fakeMember) CAStatus(context.Context) (*admin.CAStatus, error) {
 	}
 	st.Members = []admin.CAMember{m}
 	if s.broken {
-		st.Members = append(st.Members, admin.CAMember{Name: "m3", Error: "member m3: connection refused"})
+		st.Members = append(st.Members, admin.CAMember{Name: "m3", Error: "server m3: connection refused"})
 	}
 	return st, nil
 }
@@ -113,7 +113,7 @@ func (s *fakeMember) RotateCA(ctx context.Context, o admin.RotateOptions) (*admi
 	switch {
 	case s.broken:
 		s.cluster.mu.Unlock()
-		return nil, &admin.Error{Status: 409, Why: "not all members can be asked", Hint: "start it"}
+		return nil, &admin.Error{Status: 409, Why: "not all servers can be asked", Hint: "start it"}
 	case s.cluster.rotation < 3 && (s.cluster.rotation > 0 || o.Begin):
 		s.cluster.rotation++
 	}

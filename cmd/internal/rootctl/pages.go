@@ -27,7 +27,7 @@ func newPages(e *env) *cobra.Command {
 		},
 	}
 	return group("portal", "Give the portal a name and a certificate",
-		"The portal is the public web site for invitations and sign-in. Every member serves it at TCP port 443, once it is needed.",
+		"The portal is the public web site for invitations and sign-in. Every server serves it at TCP port 443, once it is needed.",
 		status, newPagesSet(e))
 }
 
@@ -59,7 +59,7 @@ func (e *env) printPages(s *admin.PagesStatus, err error) error {
 	return err
 }
 
-const notFetched = "not tried from this member: open the link of an invitation on a device"
+const notFetched = "not tried from this server: open the link of an invitation on a device"
 
 // withNewFetch makes the member fetch its pages now, and returns its status after that. If it cannot, it returns the old status.
 func (e *env) withNewFetch(ctx context.Context, old *admin.Status) *admin.Status {
@@ -86,7 +86,7 @@ func describePages(s *admin.PagesStatus) string {
 	case !s.Fetched:
 		return notFetched
 	}
-	return "served at " + cmp.Or(s.URL, "the address of this member")
+	return "served at " + cmp.Or(s.URL, "the address of this server")
 }
 
 func newPagesSet(e *env) *cobra.Command {
@@ -97,8 +97,8 @@ func newPagesSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NAME|ADDRESS|none",
 		Short: "Set the domain name or the IP address, and get a certificate for it",
-		Long: "set names the portal. The name must lead to TCP port 443 of one or more members. The cluster gets a certificate from Let's Encrypt, " +
-			"whose terms you accept by this, and renews it. Without a domain, give the public IP address of a member.\n\n" +
+		Long: "set names the portal. The name must lead to TCP port 443 of one or more servers. The cluster gets a certificate from Let's Encrypt, " +
+			"whose terms you accept by this, and renews it. Without a domain, give the public IP address of a server.\n\n" +
 			"Behind nginx or Caddy, give --no-acme, and let the web server pass requests to the address in the setting pages.proxy.",
 		Example: "  rootctl portal set zt.example.net\n  rootctl portal set 203.0.113.1\n" +
 			"  rootctl portal set zt.example.net --no-acme\n  rootctl portal set none",

@@ -28,18 +28,18 @@ func newPeerList(e *env) *cobra.Command {
 		Short: "List devices",
 		Long: "list prints all devices in the log, in no particular order.\n\n" +
 			"PLANET is current, old or unknown, by the device's last HELLO. STATE is confirmed (it answered a challenge on its path), " +
-			"elsewhere (another member serves it), unconfirmed (it has not answered yet), silent (it has stopped answering), " +
-			"unknown (its member does not answer) or log (it has not been seen lately). " +
+			"elsewhere (another server serves it), unconfirmed (it has not answered yet), silent (it has stopped answering), " +
+			"unknown (its server does not answer) or log (it has not been seen lately). " +
 			"It adds cloned if two machines use the identity. " +
-			"The addresses are the present ones, from the member that serves the device. With -o json, the output is one array.",
+			"The addresses are the present ones, from the server that serves the device. With -o json, the output is one array.",
 		Example: "  rootctl device list\n  rootctl device list --prefix 8a --limit 20\n" +
-			"  rootctl device list --member ams -o json | jq length",
+			"  rootctl device list --server ams -o json | jq length",
 		RunE: func(cmd *cobra.Command, _ []string) error { return peerList(cmd.Context(), e, f) },
 	}
 	c.Flags().StringVar(&f.Prefix, "prefix", "", "only addresses that begin with these hexadecimal digits")
-	c.Flags().StringVar(&f.Member, "member", "", "only devices attached to this member")
+	c.Flags().StringVar(&f.Member, "server", "", "only devices attached to this server")
 	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many devices; 0: all")
-	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only devices that no member serves on a confirmed path")
+	c.Flags().BoolVar(&f.Unconfirmed, "unconfirmed", false, "only devices that no server serves on a confirmed path")
 	return c
 }
 
@@ -63,7 +63,7 @@ func peerList(ctx context.Context, e *env, f admin.PeerFilter) error {
 		}
 		return err
 	}
-	n, t := 0, newTable(e.stdout, "ADDRESS", "VERSION", "MEMBER", "IPV4", "IPV6", "LAST SEEN", "PLANET", "STATE")
+	n, t := 0, newTable(e.stdout, "ADDRESS", "VERSION", "SERVER", "IPV4", "IPV6", "LAST SEEN", "PLANET", "STATE")
 	var clones cloneNotes
 	defer clones.print(e)
 	err := e.rootd().Peers(ctx, f, func(p *admin.Peer) error {
@@ -133,7 +133,7 @@ func peerShow(ctx context.Context, e *env, text string) error {
 			return
 		}
 		e.printf("\n")
-		for path, row := range rows(e, p.Paths, "FAMILY", "ENDPOINT", "MEMBER", "ATTACHED", "CONFIRMED", "LIVE", "LAST RECEIVED", "RTT") {
+		for path, row := range rows(e, p.Paths, "FAMILY", "ENDPOINT", "SERVER", "ATTACHED", "CONFIRMED", "LIVE", "LAST RECEIVED", "RTT") {
 			endpoint, last, rtt := "-", "-", "-"
 			if path.Endpoint.IsValid() {
 				endpoint = path.Endpoint.String()
@@ -174,7 +174,7 @@ func (e *env) printResets(resets []admin.Reset) {
 		return
 	}
 	e.printf("\n")
-	for r, row := range rows(e, resets, "RESET", "MEMBER", "SENT", "REASON", "DETAIL") {
+	for r, row := range rows(e, resets, "RESET", "SERVER", "SENT", "REASON", "DETAIL") {
 		row(ago(e.now(), r.At), r.Member, yesNo(r.Sent), r.Reason, r.Detail)
 	}
 }

@@ -108,8 +108,8 @@ func newPlanetLink(e *env) *cobra.Command {
 		Short: "Make a link from which devices download the planet",
 		Long: "link prints one line for each system. On the device, it does what the script of rootctl planet install does. Anybody with the link can use the root, " +
 			"until the link expires. It cannot be revoked.\n\n" +
-			"Members serve links only if console.links is set in their configuration, such as links = \"0.0.0.0:9997\" under [console]. All these members answer the " +
-			"same link. With console.certificate and console.names, the link is an ordinary HTTPS link; otherwise curl pins the public key of the member.",
+			"Servers serve links only if console.links is set in their configuration, such as links = \"0.0.0.0:9997\" under [console]. All these servers answer the " +
+			"same link. With console.certificate and console.names, the link is an ordinary HTTPS link; otherwise curl pins the public key of the server.",
 		Example: "  rootctl planet link\n  rootctl planet link --ttl 1h -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			life := seconds(int64(ttl))

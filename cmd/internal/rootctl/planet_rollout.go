@@ -22,8 +22,8 @@ func newPlanetPrepare(e *env) *cobra.Command {
 	var out string
 	c := &cobra.Command{
 		Use:   "prepare",
-		Short: "Write the next planet from the members' endpoints, unsigned",
-		Long: "prepare writes a planet with the current endpoints of the members. New members are included once they have been up, and removed members " +
+		Short: "Write the next planet from the servers' endpoints, unsigned",
+		Long: "prepare writes a planet with the current endpoints of the servers. New servers are included once they have been up, and removed servers " +
 			"are dropped. The file is not signed: run planet sign on the machine that has the key, then planet publish. " +
 			"prepare shows the changes, and writes no file if there are none.",
 		Example: "  rootctl planet prepare\n  rootctl planet prepare --out planet.new && rootctl planet sign planet.new --key planet.key && rootctl planet publish planet.new",
@@ -80,7 +80,7 @@ func planetPrepare(ctx context.Context, e *env, out string) error {
 	}
 	if !next.Changed() {
 		return e.print(prepareJSON{}, nil, func() {
-			e.printf("the planet has the endpoints of all members: nothing to prepare\n")
+			e.printf("the planet has the endpoints of all servers: nothing to prepare\n")
 			e.printDelta(next)
 		})
 	}
@@ -116,7 +116,7 @@ func (e *env) printDelta(n *admin.NextPlanet) {
 		e.printf("  ! %s does not fit: a planet holds %d endpoints per root\n", ap, vl1.MaxEndpoints)
 	}
 	for _, name := range n.Unserved {
-		e.printf("  ! member %s has no endpoint in it: it was never up, or has no endpoints\n", name)
+		e.printf("  ! server %s has no endpoint in it: it was never up, or has no endpoints\n", name)
 	}
 }
 
@@ -133,7 +133,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 	}
 	switch {
 	case !next.Changed() && before == nil:
-		e.printf("\nplanet: it has the endpoints of all members\n")
+		e.printf("\nplanet: it has the endpoints of all servers\n")
 	case next.Changed() && p.planet.Auto:
 		e.printf("\nplanet: the next one is signed and published by the cluster within seconds\n")
 		e.printDelta(next)
@@ -142,7 +142,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		e.printDelta(next)
 		e.note("next: rootctl planet prepare; planet sign; planet publish")
 	case before.Timestamp == p.world.Timestamp:
-		e.printf("\nplanet: version %d has the endpoints of all members, including this one\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d has the endpoints of all servers, including this one\n", p.world.Timestamp)
 	}
 }
 
@@ -159,7 +159,7 @@ func newPlanetStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show how many devices carry which planet",
-		Long: "status counts the devices in the log by the version of their planet. Members send a new version to their devices, " +
+		Long: "status counts the devices in the log by the version of their planet. Servers send a new version to their devices, " +
 			"so nearly all have it within minutes. Offline devices get it when they return.\n\n" +
 			"Remove old endpoints only when enough carry the new planet.",
 		Example: "  rootctl planet status\n  rootctl planet status -o json | jq '.adopted / .peers'",
@@ -259,7 +259,7 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 
 func newPlanetKey(e *env) *cobra.Command {
 	return group("key", "Manage the key that signs the planet",
-		"If the key that signs the planet is lost, every device needs a new planet file. Keep it on the members or offline, and in a backup.",
+		"If the key that signs the planet is lost, every device needs a new planet file. Keep it on the servers or offline, and in a backup.",
 		newPlanetKeyStatus(e))
 }
 

@@ -30,22 +30,22 @@ func newRecover(e *env) *cobra.Command {
 	var o recoverOptions
 	c := &cobra.Command{
 		Use:   "recover",
-		Short: "Rebuild the cluster from this member",
-		Long: "Use recover when a cluster has lost its quorum permanently: too many members are gone, and the others have no leader. It makes this " +
-			"member the only one of the cluster, in a new epoch, with the state that it has.\n\n" +
-			"Stop rootd here first. recover asks the other members how far they have got, and refuses if one has got further. " +
+		Short: "Rebuild the cluster from this server",
+		Long: "Use recover when a cluster has lost its quorum permanently: too many servers are gone, and the others have no leader. It makes this " +
+			"server the only one of the cluster, in a new epoch, with the state that it has.\n\n" +
+			"Stop rootd here first. recover asks the other servers how far they have got, and refuses if one has got further. " +
 			"If a store or the second cluster has later changes than the log, it takes the state from there. " +
 			"Entries at the end of the log that were never committed become part of the cluster.\n\n" +
 			"recover refuses while a quorum is alive, unless you use --force. If it is interrupted, run it again or start rootd. " +
-			"It keeps the old log. The other members stop, and join again with an empty data directory and a new token. " +
-			"They keep their state: recover on such a member makes it the cluster again.\n\n" +
-			"If the log of this member is damaged, --from takes the state from a backup, and needs no key. " + sourceHelp + " " +
+			"It keeps the old log. The other servers stop, and join again with an empty data directory and a new token. " +
+			"They keep their state: recover on such a server makes it the cluster again.\n\n" +
+			"If the log of this server is damaged, --from takes the state from a backup, and needs no key. " + sourceHelp + " " +
 			"Without any backup, --salvage continues with the part of the log before the damage.",
 		Example: "  rootctl recover --dry-run\n  rootctl recover --data-dir /var/lib/rootd\n  rootctl recover --from /var/lib/rootd/backups",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverMember(cmd.Context(), e, o) },
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "show what would happen, and change nothing")
-	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive, or a member or a copy has later changes")
+	c.Flags().BoolVar(&o.force, "force", false, "recover even if a quorum is alive, or a server or a copy has later changes")
 	c.Flags().BoolVar(&o.readmit, "readmit", false, readmitUsage)
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	c.Flags().StringVar(&o.from, "from", "", "replace a damaged log with the state in this `BACKUP`")
@@ -91,7 +91,7 @@ func recoverMember(ctx context.Context, e *env, o recoverOptions) error {
 			}
 			planShown = true
 			e.printRecovery(plan, sources)
-			effect := "This removes all other members from the cluster."
+			effect := "This removes all other servers from the cluster."
 			if len(plan.Others) == 0 && plan.Damage != "" {
 				effect = "This replaces the damaged log."
 			}
@@ -125,7 +125,7 @@ func (e *env) completeRecovery() error {
 		Member: uint16(d.Meta.Member), Next: d.Keys.Credential.Self().Epoch.String(), Done: true,
 	}
 	return errors.Join(d.Close(), e.print(r, nil, func() {
-		e.printf("Done: %s is the only member of the cluster, in epoch %s.\n\nNext:\n", r.Name, r.Next)
+		e.printf("Done: %s is the only server of the cluster, in epoch %s.\n\nNext:\n", r.Name, r.Next)
 		e.printStepsAfterRecovery()
 	}))
 }
@@ -135,7 +135,7 @@ func (e *env) printStepsAfterRecovery() {
 	e.printStep(2, addMembersStep, e.commandLine("token create"))
 }
 
-const addMembersStep = "For each further member, create a token, and use it on a machine with an empty data directory:"
+const addMembersStep = "For each further server, create a token, and use it on a machine with an empty data directory:"
 
 func (e *env) showRecovery(r *restore.Recovery) error {
 	return e.print(r, nil, func() {
@@ -143,7 +143,7 @@ func (e *env) showRecovery(r *restore.Recovery) error {
 			e.printf("\nNothing was changed (--dry-run).\n")
 			return
 		}
-		e.printf("\nDone: %s is the only member of the cluster, in epoch %s.", r.Name, r.Next)
+		e.printf("\nDone: %s is the only server of the cluster, in epoch %s.", r.Name, r.Next)
 		if r.Kept != "" {
 			e.printf(" The old log is in %s.", r.Kept)
 		}

@@ -34,11 +34,11 @@ func newRestore(e *env) *cobra.Command {
 		Use:   "restore [BACKUP]",
 		Short: "Restore a cluster, or parts of it, from a backup",
 		Long: "restore looks at this machine, shows its plan, asks, and does one of three things.\n\n" +
-			"On an empty machine, it makes the first member of a lost cluster, as rootctl init --from does. It needs BACKUP and its key.\n\n" +
+			"On an empty machine, it makes the first server of a lost cluster, as rootctl init --from does. It needs BACKUP and its key.\n\n" +
 			"In a running cluster, it restores networks, settings and known devices; with --network, only that network. " +
-			"Without BACKUP it takes the copy on this member.\n\n" +
-			"On a member that is left without a quorum, it makes that member the whole cluster, as rootctl recover does. " +
-			"It takes the state from the member's log, and from a backup if the log is damaged or the backup is later.\n\n" +
+			"Without BACKUP it takes the copy on this server.\n\n" +
+			"On a server that is left without a quorum, it makes that server the whole cluster, as rootctl recover does. " +
+			"It takes the state from the server's log, and from a backup if the log is damaged or the backup is later.\n\n" +
 			"Each plan names the state that it takes, what is newer elsewhere, and what is lost. What was ended later stays ended: " +
 			"devices (unless you add --readmit), people, tokens, invitations and a replaced CA.\n\n" + sourceHelp +
 			" To try a restore without any risk, use rootctl backup drill.",
@@ -94,7 +94,7 @@ func (r *restorer) run(ctx context.Context, args []string) error {
 	}
 	if len(args) == 0 {
 		return &userError{
-			what: fmt.Sprintf("BACKUP is missing: %s holds no member", r.dataDir), usage: true,
+			what: fmt.Sprintf("BACKUP is missing: %s holds no server", r.dataDir), usage: true,
 			hint: "name a full backup, a store, or HOST:PORT of the second cluster",
 		}
 	}
@@ -126,8 +126,8 @@ func (r *restorer) withRootd(ctx context.Context, args []string) error {
 		return r.delegate(r.running, "a running cluster", args, "")
 	case r.address != "" || !r.isServiceDir() || !systemd.Available() || r.isSet("dry-run"):
 		return &userError{
-			what: "this member runs without a quorum, and its log can be read only while it is stopped",
-			hint: "if the other members can come back, start them; if they are lost, stop rootd on this member and run rootctl restore there",
+			what: "this server runs without a quorum, and its log can be read only while it is stopped",
+			hint: "if the other servers can come back, start them; if they are lost, stop rootd on this server and run rootctl restore there",
 		}
 	}
 	return r.onRunningSurvivor(ctx, args)
@@ -136,7 +136,7 @@ func (r *restorer) withRootd(ctx context.Context, args []string) error {
 // onRunningSurvivor stops the service for the recovery, and starts it again whatever the result is.
 func (r *restorer) onRunningSurvivor(ctx context.Context, args []string) error {
 	if !r.isSet("yes") {
-		if err := r.confirm("This member has no quorum. Stop it to show the plan? It starts again afterwards."); err != nil {
+		if err := r.confirm("This server has no quorum. Stop it to show the plan? It starts again afterwards."); err != nil {
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (r *restorer) onRunningSurvivor(ctx context.Context, args []string) error {
 
 func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
 	if datadir.IsRecovering(r.dataDir) {
-		return r.delegate(r.survivor, "a stopped member", nil, "")
+		return r.delegate(r.survivor, "a stopped server", nil, "")
 	}
 	d, err := datadir.Inspect(r.dataDir)
 	if err != nil {
@@ -163,29 +163,29 @@ func (r *restorer) onStoppedMember(ctx context.Context, args []string) error {
 	_, damaged := errors.AsType[*replica.Damage](err)
 	switch {
 	case damaged && (r.isSet("salvage") || len(args) == 0 && !datadir.HasBackups(r.dataDir)):
-		return r.delegate(r.survivor, "a stopped member", nil, "")
+		return r.delegate(r.survivor, "a stopped server", nil, "")
 	case damaged:
-		r.note("the log of this member is damaged: replacing it from the backup, as rootctl recover --from does")
-		return r.delegate(r.survivor, "a stopped member", nil, r.backupOrOwn(args))
+		r.note("the log of this server is damaged: replacing it from the backup, as rootctl recover --from does")
+		return r.delegate(r.survivor, "a stopped server", nil, r.backupOrOwn(args))
 	case err != nil:
 		return err
 	case r.isSet("at") || r.isSet("history") || r.isSet("network"):
 		return &userError{
-			what: "a moment can be restored only into a running cluster, and this member is stopped",
-			hint: "start rootd; if the other members are lost, first run rootctl restore without arguments",
+			what: "a moment can be restored only into a running cluster, and this server is stopped",
+			hint: "start rootd; if the other servers are lost, first run rootctl restore without arguments",
 		}
 	case len(args) > 0:
 		return &userError{
-			what: "this member is stopped and its log is intact, so " + args[0] + " is not restored",
-			hint: "start rootd, and run this command again on one member; if the other members are lost, first run rootctl restore " +
+			what: "this server is stopped and its log is intact, so " + args[0] + " is not restored",
+			hint: "start rootd, and run this command again on one server; if the other servers are lost, first run rootctl restore " +
 				"without arguments. To replace this root with that of the backup, move " + r.dataDir + " away",
 		}
 	}
-	r.note("this member is stopped: continuing the cluster with it alone, as rootctl recover does")
-	err = r.delegate(r.survivor, "a stopped member", nil, "")
+	r.note("this server is stopped: continuing the cluster with it alone, as rootctl recover does")
+	err = r.delegate(r.survivor, "a stopped server", nil, "")
 	if errors.Is(err, restore.ErrAlone) {
 		return &userError{
-			what: "this member is the whole cluster and its log is intact, but rootd does not run",
+			what: "this server is the whole cluster and its log is intact, but rootd does not run",
 			hint: "start rootd; to go back to a backup, run this command again then. To replace this root with that of a backup, " +
 				"first move " + r.dataDir + " away",
 		}

@@ -127,7 +127,7 @@ func (n *deletedNetwork) refusal(names []string) error {
 
 // missingMoment is the error of a restore that names neither a backup nor a moment. For a deleted network, it suggests the moment.
 func (e *env) missingMoment(ctx context.Context, networks []string) error {
-	refusal := &userError{what: "BACKUP or --at is missing", hint: "rootctl changes shows when a mistake was made", usage: true}
+	refusal := &userError{what: "BACKUP or --at is missing", hint: "rootctl audit-log shows when a mistake was made", usage: true}
 	if len(networks) != 1 {
 		return refusal
 	}

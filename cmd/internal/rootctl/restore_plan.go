@@ -80,7 +80,7 @@ func (e *env) printRecoveryPlan(p *restore.Plan, sources *recovery.Restore) {
 	}
 	e.printEndings(p.StaysEnded)
 	if p.MakesCA() {
-		e.printf("! the key of the later CA is not at hand, so a new CA is made. Old members do not trust it: stop them yourself\n")
+		e.printf("! the key of the later CA is not at hand, so a new CA is made. Old servers do not trust it: stop them yourself\n")
 	}
 	e.printOpenings(p.ComesBack)
 	e.printOpenings(p.Unknown)

@@ -134,11 +134,11 @@ func (r *rolling) prepare(ctx context.Context) (seen []*rollout.Observation, pla
 // unreachable returns the members to roll back in clusters that do not answer. Their history is unknown, so that needs --force.
 func (r *rolling) unreachable(ctx context.Context, why error) ([]rollout.Turn, error) {
 	if !r.driver.Force {
-		return nil, &userError{err: why, hint: "if the new version has stopped all its members, --force runs their rollback commands anyway"}
+		return nil, &userError{err: why, hint: "if the new version has stopped all its servers, --force runs their rollback commands anyway"}
 	}
 	turns, err := r.driver.Unreachable(ctx)
 	if err == nil && len(turns) == 0 {
-		err = &userError{err: why, hint: "list its members in the inventory file, or install the former version by hand"}
+		err = &userError{err: why, hint: "list its servers in the inventory file, or install the former version by hand"}
 	}
 	return turns, err
 }
@@ -167,7 +167,7 @@ func (r *rolling) refusalHint(seen []*rollout.Observation) string {
 	forced := *r.driver
 	forced.Force = true
 	if plan, err := forced.Plan(seen); err == nil && len(plan.Turns) > 0 && len(forced.Blockers(seen, plan.Turns[0])) == 0 {
-		return "fix this first; --dry-run shows all steps. If this " + forced.Kind + " is the fix, --force begins with the broken members"
+		return "fix this first; --dry-run shows all steps. If this " + forced.Kind + " is the fix, --force begins with the broken servers"
 	}
 	return "fix this first; --dry-run shows all steps"
 }
@@ -179,7 +179,7 @@ func (r *rolling) confirmPlan(p *rollout.Plan) error {
 	if err := r.printPlan(p, nil); err != nil {
 		return err
 	}
-	return r.confirmTyped(fmt.Sprintf("\n%d members will be restarted, one after the other.", len(p.Turns)), r.driver.Kind)
+	return r.confirmTyped(fmt.Sprintf("\n%d servers will be restarted, one after the other.", len(p.Turns)), r.driver.Kind)
 }
 
 func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
@@ -191,12 +191,12 @@ func (r *rolling) printPlan(p *rollout.Plan, wrong []string) error {
 			Wrong []string       `json:"wrong"`
 		}{r.driver.Kind, p.Turns, p.Bake.String(), wrong})
 	}
-	t := newTable(r.stdout, "TURN", "CLUSTER", "MEMBER", "ROLE", "COMMAND")
+	t := newTable(r.stdout, "TURN", "CLUSTER", "SERVER", "ROLE", "COMMAND")
 	for i, turn := range p.Turns {
 		t.row(fmt.Sprint(i+1), turn.Cluster, turn.Member, turn.Why, strings.Join(turn.Command, " "))
 	}
 	t.flush()
-	r.printf("\nEach member is drained, then its command runs. It must be back within %s, up to date and reachable;\n"+
+	r.printf("\nEach server is drained, then its command runs. It must be back within %s, up to date and reachable;\n"+
 		"%s later its metrics are compared. Pause between clusters: %s.\n", r.driver.Fleet.Rollout.Patience, r.driver.Fleet.Rollout.Settle, p.Bake)
 	for _, w := range wrong {
 		r.printf("! %s\n", w)
@@ -231,9 +231,9 @@ func (r *rolling) run(ctx context.Context, seen []*rollout.Observation) error {
 		return err
 	}
 	if len(plan.Turns) == 0 {
-		r.Result("nothing to do: all members are done")
+		r.Result("nothing to do: all servers are done")
 	} else {
-		r.Result(fmt.Sprintf("%s: %d members, one after the other", d.Kind, len(plan.Turns)))
+		r.Result(fmt.Sprintf("%s: %d servers, one after the other", d.Kind, len(plan.Turns)))
 	}
 	return nil
 }

@@ -98,7 +98,7 @@ func (s *secondPort) whyUnusable(e *env, r *join.Options, p *join.Plan) string {
 	}
 	for _, probe := range p.Probes {
 		if probe.Endpoint.Port() == s.port && !probe.OK {
-			return "other members do not reach it. To use it, open it in the firewall and add --second-port " + fmt.Sprint(s.port)
+			return "other servers do not reach it. To use it, open it in the firewall and add --second-port " + fmt.Sprint(s.port)
 		}
 	}
 	if delta := planDelta(e, r, p); delta != nil && len(delta.LeftOut) > 0 {

@@ -115,7 +115,7 @@ func newSignInProvider(e *env) *cobra.Command {
 		Use:   "provider ISSUER|none",
 		Short: "Set the provider",
 		Long: "provider names the service at which people have their accounts, such as Keycloak, Authentik, Google or Entra ID. First register a web " +
-			"application there, with the redirect URI that rootctl sign-in status shows. The secret goes into the log, sealed for the members.",
+			"application there, with the redirect URI that rootctl sign-in status shows. The secret goes into the log, sealed for the servers.",
 		Example: "  rootctl sign-in provider https://id.example.net --client-id rootd --client-secret-file secret --scope groups",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if args[0] != "none" {

@@ -204,7 +204,7 @@ func newSnapshotInspect(e *env) *cobra.Command {
 		Use:   "inspect FILE|-",
 		Short: "Show what is in a backup",
 		Long: "inspect reads a backup to its end, verifies it, and shows what is in it: counts, sizes, fingerprints, the kinds of secrets, and who can open them. It shows no " +
-			"secrets, and needs no rootd. It needs a key only for a backup that is sealed whole, and not on a member.",
+			"secrets, and needs no rootd. It needs a key only for a backup that is sealed whole, and not on a server.",
 		Example: "  rootctl backup inspect alice.rootd\n  rootctl backup inspect alice.rootd -o json",
 		RunE: func(_ *cobra.Command, args []string) error {
 			v, err := e.verify(args[0], &o)
@@ -345,7 +345,7 @@ func (v *verified) print(e *env) {
 		"State hash", m.StateHash,
 		"Devices", count(m.Counts.Peers),
 		"Networks", v.networksText(),
-		"Members", fmt.Sprintf("%d, %d of them vote; %d former", m.Counts.Members, m.Counts.Voters, m.Counts.Removed),
+		"Servers", fmt.Sprintf("%d, %d of them vote; %d former", m.Counts.Members, m.Counts.Voters, m.Counts.Removed),
 		"Settings", fmt.Sprintf("%d set", m.Counts.Settings),
 		"Tokens", fmt.Sprint(m.Counts.Tokens),
 		"Planet", planet,

@@ -20,10 +20,10 @@ func newSnapshotDiff(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "diff OLD NEW",
 		Short: "Show the differences between two backups",
-		Long: "diff verifies two backups and lists differences in known devices, members, settings, planet, secrets, networks and their devices, " +
+		Long: "diff verifies two backups and lists differences in known devices, servers, settings, planet, secrets, networks and their devices, " +
 			"invitations, sign-in, tokens and webhooks. Devices that differ only in the time when they were last seen are " +
 			"counted, not listed. Devices that wait for authorization are not compared. " +
-			"It needs no rootd. It needs a key only for a backup that is sealed whole, and not on a member.",
+			"It needs no rootd. It needs a key only for a backup that is sealed whole, and not on a server.",
 		Example: "  rootctl backup diff monday.rootd tuesday.rootd\n  rootctl backup diff monday.rootd tuesday.rootd --limit 0 -o json",
 		RunE:    func(_ *cobra.Command, args []string) error { return snapshotDiff(e, args[0], args[1], limit, &keys) },
 	}
@@ -140,12 +140,12 @@ func otherDifferences(a, b *snapshot.Meta, old, next *fsm.State) []otherDifferen
 	for i := range old.Members {
 		m := &old.Members[i]
 		now, _ := next.Member(m.ID)
-		add(fmt.Sprint("member ", m.ID), memberOf(m), memberOf(now))
+		add(fmt.Sprint("server ", m.ID), memberOf(m), memberOf(now))
 	}
 	for i := range next.Members {
 		m := &next.Members[i]
 		if _, both := old.Member(m.ID); !both {
-			add(fmt.Sprint("member ", m.ID), "", memberOf(m))
+			add(fmt.Sprint("server ", m.ID), "", memberOf(m))
 		}
 	}
 	return list
@@ -184,7 +184,7 @@ func (d *difference) print(e *env) {
 	t.row("added", count(c.Added))
 	t.row("removed", count(c.Removed))
 	t.row("changed", count(c.Changed))
-	t.row("  moved to another member", count(c.Moved))
+	t.row("  moved to another server", count(c.Moved))
 	t.row("  only the time last seen", count(c.SeenOnly))
 	t.row("  another identity", count(c.Identity))
 	t.row("unchanged", count(c.Unchanged))

@@ -48,7 +48,7 @@ func newSnapshotFetch(e *env) *cobra.Command {
 		Long: "fetch copies a full backup from a store (see rootctl backup list) to a file, as it is: without the changes after it. If you name a store instead of a full backup, fetch takes the " +
 			"newest full backup; it refuses a store with full backups of several clusters.\n\n" +
 			"The whole file is verified before it gets its name. An existing file is replaced only then, and only if it is a full backup of the same cluster. " +
-			"A full backup that is sealed whole stays so; to verify it, fetch needs its key, or must run on a member.",
+			"A full backup that is sealed whole stays so; to verify it, fetch needs its key, or must run on a server.",
 		Example: "  rootctl backup fetch s3://backups/alice alice.rootd --s3-endpoint https://s3.example.net\n" +
 			"  rootctl backup fetch s3://backups/alice/alice-0b1f8a2c-20261122T170501Z-i4711.rootd alice.rootd",
 		RunE: func(cmd *cobra.Command, args []string) error {

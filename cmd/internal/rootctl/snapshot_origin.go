@@ -34,7 +34,7 @@ func (e *env) sealKeys(o *keyOptions) backup.Keys {
 		if root == nil {
 			d := e.member()
 			if d == nil {
-				const hint = "name its key with --recovery-key recovery.key, or run this on a member of its cluster"
+				const hint = "name its key with --recovery-key recovery.key, or run this on a server of its cluster"
 				return nil, &userError{what: "the backup is sealed", err: errNeedsKey, hint: hint}
 			}
 			root = d.Identity

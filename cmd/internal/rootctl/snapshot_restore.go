@@ -36,16 +36,16 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore [BACKUP]",
 		Short: "Restore known devices, settings and networks into the running cluster",
-		Long: "Use restore when the cluster runs but its known devices, settings or networks are wrong, for example deleted by mistake. It replaces them at all members at once with those of the " +
-			"backup. Members, tokens, planet and keys are not changed. Devices keep their sessions; a device that is missing in the backup is known again at its next packet.\n\n" +
+		Long: "Use restore when the cluster runs but its known devices, settings or networks are wrong, for example deleted by mistake. It replaces them at all servers at once with those of the " +
+			"backup. Servers, tokens, planet and keys are not changed. Devices keep their sessions; a device that is missing in the backup is known again at its next packet.\n\n" +
 			"Networks get their settings and devices back. Networks that the backup does not have stay as they are. Devices that were authorized after the backup was saved lose their access. Devices that were " +
-			"deauthorized or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored, and no settings of the cluster.\n\n" +
+			"blocked or forgotten after that do not get it back, unless you add --readmit. With --network, only these networks are restored, and no settings of the cluster.\n\n" +
 			"Sign-in rules, webhooks and the upstream go back. Invitations and console roles that were given later are taken away, and none comes back. " +
 			"Blocked people stay blocked. The plan names each of these, and what stays although it differs.\n\n" +
-			sourceHelp + " Without BACKUP, restore takes the copy on this member.\n\n" +
-			"The backup is verified first. Nothing changes until all of it has reached the members, and the cluster serves devices all the time. The command returns when all voters " +
+			sourceHelp + " Without BACKUP, restore takes the copy on this server.\n\n" +
+			"The backup is verified first. Nothing changes until all of it has reached the servers, and the cluster serves devices all the time. The command returns when all voters " +
 			"have the restored state.\n\n" +
-			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one member is left).",
+			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one server is left).",
 		Example: "  rootctl restore alice.rootd --dry-run\n  rootctl restore alice.rootd\n  rootctl restore --network home --at 14:02",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 && o.source.at == "" {
@@ -60,7 +60,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.force, "force", false, "restore even if a voter is down or an upgrade is under way")
 	outageFlag(c, &o.alone)
 	c.Flags().StringSliceVar(&o.networks, "network", nil, "restore only this network of the backup, by name or ID; may be repeated")
-	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were deauthorized after the backup was saved")
+	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were blocked after the backup was saved")
 	c.Flags().BoolVar(&o.forgotten, "forgotten", false, "authorize devices again that were forgotten since, but none that is blocked now")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 	return c

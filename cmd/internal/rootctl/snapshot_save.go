@@ -39,8 +39,8 @@ func newSnapshotSave(e *env) *cobra.Command {
 			"replaced only then, and only if it is a backup of the same cluster. You may interrupt save at any moment and run it again.\n\n" +
 			"The secrets are sealed to recipients (public keys of age: make a pair with age-keygen, and keep the secret key on another machine), or with a passphrase of at " +
 			fmt.Sprintf("least %d bytes. --no-secrets leaves them out: a new cluster cannot be made from such a backup alone.\n\n", snapshot.MinPassphrase) +
-			"Without a leader, --stale takes the state of this member, in which the last changes may be missing. " +
-			"On a member that a restore has replaced, save takes the state from its data directory.",
+			"Without a leader, --stale takes the state of this server, in which the last changes may be missing. " +
+			"On a server that a restore has replaced, save takes the state from its data directory.",
 		Example: "  rootctl backup save /backup/alice.rootd -r age1qe...\n" +
 			"  rootctl backup save alice.rootd --passphrase-file /root/passphrase\n" +
 			"  rootctl backup save - -r age1qe... | ssh backup 'cat > alice.rootd && rootctl backup verify alice.rootd'",
@@ -52,7 +52,7 @@ func newSnapshotSave(e *env) *cobra.Command {
 	f.StringVar(&o.passphraseFile, "passphrase-file", "", fmt.Sprintf("seal the secrets with the passphrase on the first line of this file, at least %d bytes (default: %s)", snapshot.MinPassphrase, passphraseVariable))
 	f.BoolVar(&o.noSecrets, "no-secrets", false, "leave all secrets out")
 	f.StringVar(&o.planetKey, "key", "", "the planet's signing key, if it is not in the data directory")
-	f.BoolVar(&o.stale, "stale", false, "take the state of this member, even if it is not the leader")
+	f.BoolVar(&o.stale, "stale", false, "take the state of this server, even if it is not the leader")
 	return c
 }
 
@@ -332,7 +332,7 @@ func (s *saved) print(e *env) error {
 
 func fromText(m *snapshot.Meta) string {
 	if m.Stale {
-		return "member " + m.Member + ", which was not the leader"
+		return "server " + m.Member + ", which was not the leader"
 	}
 	return "the leader, " + m.Member
 }

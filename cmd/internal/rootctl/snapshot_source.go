@@ -26,7 +26,7 @@ import (
 )
 
 const sourceHelp = "BACKUP is a full backup, a store (a directory or s3://BUCKET/PREFIX), " +
-	"or HOST:PORT of a member of the second cluster. " +
+	"or HOST:PORT of a server of the second cluster. " +
 	"A store and the second cluster have every change, so --at can name any moment."
 
 // sourceOptions choose a state in a backup. Every command that restores has them.
@@ -343,7 +343,7 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 	}
 	d, err := datadir.Inspect(e.dataDir)
 	if err != nil {
-		return nil, &userError{what: "only a member can read the changes in a backup", err: err, hint: "run this on a member, or name a full backup"}
+		return nil, &userError{what: "only a server can read the changes in a backup", err: err, hint: "run this on a server, or name a full backup"}
 	}
 	line, own := e.newStatusLine(), &keyOptions{root: d.Identity}
 	defer line.done()
@@ -368,7 +368,7 @@ func (e *env) archiveForRunningCluster(ctx context.Context, where string, o *sou
 
 // holdsAnotherCluster is the error for a backup that is not of this member. Often rootd has made a new root on the replacement machine.
 func (e *env) holdsAnotherCluster(what string) error {
-	const hint = "%s holds a member of another root: to restore the backup on this machine, stop rootd, move that directory away, " +
+	const hint = "%s holds a server of another root: to restore the backup on this machine, stop rootd, move that directory away, " +
 		"and run rootctl restore again; or name an empty --data-dir"
 	return &userError{what: what, hint: fmt.Sprintf(hint, e.dataDir)}
 }

@@ -42,14 +42,14 @@ func TestCommandsAtACutOffMember(t *testing.T) {
 	serving.Go(func() { _ = admin.NewServer(cutOffMember{}, slog.New(slog.DiscardHandler)).Run(t.Context(), l) })
 	t.Cleanup(serving.Wait)
 
-	const note = "! stale: no quorum has confirmed the state of this member, so it may be up to 25s old\n"
+	const note = "! stale: no quorum has confirmed the state of this server, so it may be up to 25s old\n"
 	for line, want := range map[string]struct {
 		code   int
 		stderr string
 	}{
 		"upgrade status":      {exitOK, note}, // one line for two reads
 		"member list":         {exitOK, "! upgrade by ann\n" + note},
-		"member show m2":      {exitFailed, "rootctl: there is no member m2\nhint: see rootctl member list\n" + note},
+		"member show m2":      {exitFailed, "rootctl: there is no server m2\nhint: see rootctl server list\n" + note},
 		"config list -o json": {exitOK, note},
 		"member list -o json": {exitOK, ""},
 	} {

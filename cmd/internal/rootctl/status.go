@@ -14,14 +14,14 @@ import (
 func newStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show the state of the member: log, devices, planet, traffic",
+		Short: "Show the state of the server: log, devices, planet, traffic",
 		Long: "status prints the state of the running rootd on one screen, and then its problems and those of its cluster.\n\n" +
-			"All is well if the member is ready and no line begins with \"!\". \"devices\" counts all devices that the root knows, " +
+			"All is well if the server is ready and no line begins with \"!\". \"devices\" counts all devices that the root knows, " +
 			"then those that have contacted this server, have answered it, and have the current planet file. " +
 			"\"contents\" is a hash of the stored state, and \"log\" shows the Raft log that holds it. " +
 			"\"work\" counts the requests of devices and the relayed packets. " +
 			"\"prediction\" shows how many pairs of devices got a direct path through a symmetric NAT.\n\n" +
-			"Each problem has a code in brackets, which rootctl help problems.md explains. The exit code is 0 only if this member is ready.",
+			"Each problem has a code in brackets, which rootctl help problems.md explains. The exit code is 0 only if this server is ready.",
 		Example: "  rootctl status\n  rootctl status -o json | jq .peers.sessions\n  rootctl status --data-dir /srv/root2",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().Status(cmd.Context())
@@ -30,7 +30,7 @@ func newStatus(e *env) *cobra.Command {
 			}
 			err = e.print(s, err, func() { e.printStatus(s) })
 			if err == nil && !s.Ready {
-				err = &userError{what: fmt.Sprintf("member %s is not ready", s.Name), err: errors.New(strings.Join(s.Problems, "; "))}
+				err = &userError{what: fmt.Sprintf("server %s is not ready", s.Name), err: errors.New(strings.Join(s.Problems, "; "))}
 			}
 			return err
 		},
@@ -59,7 +59,7 @@ func (e *env) printStatus(s *admin.Status) {
 	if s.Cluster.Epoch != "0" && s.Cluster.Epoch != "" {
 		epoch = ", epoch " + s.Cluster.Epoch
 	}
-	members := plural(s.Cluster.Members, "member", "members")
+	members := plural(s.Cluster.Members, "server", "servers")
 	if len(s.MembersDown) > 0 {
 		members += fmt.Sprintf(" (%d down)", len(s.MembersDown))
 	}
@@ -77,7 +77,7 @@ func (e *env) printStatus(s *admin.Status) {
 	}
 	e.fields(
 		"root", s.Address.String(),
-		"member", fmt.Sprintf("%s, %s, up %s, pid %d", s.Name, strings.TrimSpace(state+" "+s.Drain), span(seconds(s.Uptime)), s.PID),
+		"server", fmt.Sprintf("%s, %s, up %s, pid %d", s.Name, strings.TrimSpace(state+" "+s.Drain), span(seconds(s.Uptime)), s.PID),
 		"version", version,
 		"cluster", strings.TrimSpace(s.Cluster.Name+" "+s.Cluster.ID)+", "+members+epoch,
 		"sites", admin.DescribeSites(s.Sites),

@@ -18,10 +18,10 @@ func newRTT(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rtt [PREFIX|IP]",
 		Short: "List measured round trips to the networks of devices",
-		Long: "rtt prints the round trips between members and networks of devices: " +
+		Long: "rtt prints the round trips between servers and networks of devices: " +
 			"IPv4 /24 and IPv6 /48, and the /16 and /32 around them. " +
-			"Each row is a member's last measurement of a device in that network.",
-		Example: "  rootctl rtt\n  rootctl rtt 203.0.113.7\n  rootctl rtt 203.0.113.0/24 --member ams -o json",
+			"Each row is a server's last measurement of a device in that network.",
+		Example: "  rootctl rtt\n  rootctl rtt 203.0.113.7\n  rootctl rtt 203.0.113.0/24 --server ams -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.Limit < 0 {
 				return usageError("--limit %d: must not be negative", f.Limit)
@@ -38,7 +38,7 @@ func newRTT(e *env) *cobra.Command {
 					e.note("no round trips, of %s in the log", count(r.Total))
 					return
 				}
-				for x, row := range rows(e, r.Rows, "AREA", "MEMBER", "RTT", "DEVIATION", "SAMPLES", "MEASURED") {
+				for x, row := range rows(e, r.Rows, "AREA", "SERVER", "RTT", "DEVIATION", "SAMPLES", "MEASURED") {
 					row(x.Area.String(), x.Member, ms(x.RTT), ms(x.Dev), fmt.Sprint(x.Samples), ago(e.now(), x.At))
 				}
 				if r.More {
@@ -47,7 +47,7 @@ func newRTT(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().StringVar(&f.Member, "member", "", "only measurements of this member")
+	c.Flags().StringVar(&f.Member, "server", "", "only measurements of this server")
 	c.Flags().IntVar(&f.Limit, "limit", 0, "list at most this many rows; 0: 1000")
 	return c
 }
@@ -72,9 +72,9 @@ func newSteeringShadow(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "shadow",
 		Short: "Count where other rules would decide differently",
-		Long: "shadow counts the decisions of the members since their start, and what the rules in the setting steering_shadow would have decided instead. " +
+		Long: "shadow counts the decisions of the servers since their start, and what the rules in the setting steering_shadow would have decided instead. " +
 			"Use it to test rules before you apply them.\n\nMORE: the other rules would have moved a device that stayed. FEWER: they would have kept a device that was moved. " +
-			"ELSEWHERE: they would have chosen another member.",
+			"ELSEWHERE: they would have chosen another server.",
 		Example: "  rootctl config set steering_shadow \"margin=20ms margin_percent=20\"\n  rootctl steering shadow\n  rootctl config set steering_shadow default",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			s, err := e.rootd().SteeringStats(cmd.Context())
@@ -82,7 +82,7 @@ func newSteeringShadow(e *env) *cobra.Command {
 				e.fields("steering", s.Steering, "other rules", cmp.Or(s.Rules, "none: rootctl config set steering_shadow \"margin=20ms\""))
 				e.printf("\n")
 				s.Total.Member = "all"
-				for d, row := range rows(e, append(s.Members, s.Total), "MEMBER", "DECISIONS", "MOVES", "HELD", "SAME", "MORE", "FEWER", "ELSEWHERE") {
+				for d, row := range rows(e, append(s.Members, s.Total), "SERVER", "DECISIONS", "MOVES", "HELD", "SAME", "MORE", "FEWER", "ELSEWHERE") {
 					if d.Error != "" {
 						row(d.Member, d.Error)
 						continue
@@ -98,11 +98,11 @@ func newExplain(e *env) *cobra.Command {
 	var member string
 	c := &cobra.Command{
 		Use:   "explain DEVICE|IP",
-		Short: "Show which member is best for a device, and why",
-		Long: "explain prints the calculation that steers a device: the cost of each member, the best one, the gain that a move needs, and the pause after the last move. " +
+		Short: "Show which server is best for a device, and why",
+		Long: "explain prints the calculation that steers a device: the cost of each server, the best one, the gain that a move needs, and the pause after the last move. " +
 			"It also names the measurements that are still missing. With an IP address, explain shows it for a new device at that address." +
 			"\n\nCOST = (MEASURED, or ACCESS + DISTANCE) * 100 / WEIGHT + LOAD, in ms of round trip.",
-		Example: "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --member nyc -o json",
+		Example: "  rootctl explain 8056c2e21c\n  rootctl explain 203.0.113.7\n  rootctl explain 8056c2e21c --server nyc -o json",
 		Args:    wantArgs("DEVICE|IP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			x, err := e.rootd().Explain(cmd.Context(), args[0], member)
@@ -117,7 +117,7 @@ func newExplain(e *env) *cobra.Command {
 		},
 		ValidArgsFunction: complete(e.peerAddresses),
 	}
-	c.Flags().StringVar(&member, "member", "", "calculate as if the device were attached to this member")
+	c.Flags().StringVar(&member, "server", "", "calculate as if the device were attached to this server")
 	return c
 }
 
@@ -149,7 +149,7 @@ func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
 		"address", fmt.Sprintf("%s (%s)", f.Address, f.Family),
 		"position", position,
 		"client", f.Software,
-		"member", orDash(f.Member),
+		"server", orDash(f.Member),
 		"decision", decision,
 		"waits for", awaitedText(e, f),
 		"gain", gainText(f),
@@ -161,7 +161,7 @@ func explainFamily(e *env, x *admin.Explanations, f *admin.Explanation) {
 		"log index", count(x.Index),
 	)
 	e.printf("\n")
-	for c, row := range rows(e, f.Costs, "MEMBER", "COST", "MEASURED", "ACCESS", "DISTANCE", "KM", "WEIGHT", "LOAD", "") {
+	for c, row := range rows(e, f.Costs, "SERVER", "COST", "MEASURED", "ACCESS", "DISTANCE", "KM", "WEIGHT", "LOAD", "") {
 		km, distance, measured := "-", "-", "-"
 		if c.Km >= 0 {
 			km = count(c.Km)
@@ -224,7 +224,7 @@ func gainText(f *admin.Explanation) string {
 		terms = append(terms, "radius "+ms(n.Radius))
 	}
 	if n.Back > 0 {
-		terms = append(terms, "return to the last member "+ms(n.Back))
+		terms = append(terms, "return to the last server "+ms(n.Back))
 	}
 	return fmt.Sprintf("%s of %s needed: the greatest of %s, and %s to spread devices", ms(f.Gain), ms(n.Total), strings.Join(terms, ", "), ms(n.Spread))
 }

@@ -23,7 +23,7 @@ func (e *env) supersededMember() *datadir.Dir {
 	}
 	d := e.member()
 	if d != nil {
-		e.note("a restore has replaced this member: this is the state in %s, not that of the cluster", e.dataDir)
+		e.note("a restore has replaced this server: this is the state in %s, not that of the cluster", e.dataDir)
 	}
 	return d
 }

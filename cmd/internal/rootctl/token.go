@@ -26,7 +26,7 @@ func newTokenCreate(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "create",
 		Short: "Create a join token and print the command for the new machine",
-		Long: "create prints the one line that makes a machine a member. Anybody who has it can become one, and receives the root's identity. " +
+		Long: "create prints the one line that makes a machine a server. Anybody who has it can become one, and receives the root's identity. " +
 			"Send it over a channel that you trust, and revoke it if it leaks.\n\n" +
 			"With --second-cluster, the machine founds an independent cluster on the same planet. It gets the planet's signing key, but no other secret.",
 		Example: "  rootctl token create\n  rootctl token create --uses 5 --ttl 1h --note ansible\n" +
@@ -51,7 +51,7 @@ func newTokenCreate(e *env) *cobra.Command {
 	f.Var(&ttl, "expires", "how long the token is valid, such as 30m or 7d") // see renamedFlags
 	f.StringVar(&q.Note, "note", "", "a note for rootctl token list; up to 64 bytes")
 	f.IntVar(&q.Uses, "uses", 1, "how many machines may join with it")
-	f.BoolVar(&q.SecondCluster, "second-cluster", false, "for the first member of a second, independent cluster")
+	f.BoolVar(&q.SecondCluster, "second-cluster", false, "for the first server of a second, independent cluster")
 	c.MarkFlagsMutuallyExclusive("uses", "second-cluster")
 	return c
 }
@@ -70,24 +70,24 @@ func (e *env) createToken(ctx context.Context, q admin.TokenRequest) (*admin.New
 }
 
 func (e *env) printToken(t *admin.NewToken) {
-	uses, where := "", "the new machine (anybody who has this command can become a member)"
+	uses, where := "", "the new machine (anybody who has this command can become a server)"
 	switch {
 	case t.SecondCluster:
 		where = "the first machine of the second cluster (anybody who has this command gets the planet's signing key)"
 	case t.Uses > 1:
-		uses, where = count(t.Uses), "each new machine (anybody who has this command can become a member)"
+		uses, where = count(t.Uses), "each new machine (anybody who has this command can become a server)"
 	}
 	e.fields(
 		"token", t.ID,
 		"expires", stamp(t.Expires)+", in "+span(t.Expires.Sub(e.now())),
 		"uses", uses,
 		"note", t.Note,
-		"members", strings.Join(t.Addresses, " "),
+		"servers", strings.Join(t.Addresses, " "),
 		"trusts", t.CA,
 	)
 	if onlyPrivate(t.Addresses) {
 		e.printf("! only machines in the same private network can join with this token. For others, set cluster.address in " +
-			"rootd.toml to the public address of this member, and restart rootd\n")
+			"rootd.toml to the public address of this server, and restart rootd\n")
 	}
 	e.printf("\nOn %s:\n\n  sudo rootctl join %s\n\n", where, t.Text)
 }
@@ -116,7 +116,7 @@ func newTokenList(e *env) *cobra.Command {
 					e.note("no tokens")
 					return
 				}
-				for k, row := range rows(e, list, "ID", "STATE", "EXPIRES", "MEMBER", "NOTE") {
+				for k, row := range rows(e, list, "ID", "STATE", "EXPIRES", "SERVER", "NOTE") {
 					expires := "-"
 					if k.State == admin.TokenOpen {
 						expires = "in " + span(k.Expires.Sub(e.now()))
@@ -139,7 +139,7 @@ func newTokenRevoke(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "revoke ID",
 		Short:   "Revoke a join token",
-		Long:    "revoke makes a token unusable. A member that has already joined with it stays: see rootctl member remove.",
+		Long:    "revoke makes a token unusable. A server that has already joined with it stays: see rootctl server remove.",
 		Example: "  rootctl token revoke 44061b4921ac9027",
 		ValidArgsFunction: complete(func(ctx context.Context, _ string) (out []string) {
 			list, _ := e.rootd().Tokens(ctx)
@@ -156,7 +156,7 @@ func newTokenRevoke(e *env) *cobra.Command {
 			return e.print(t, err, func() {
 				e.printf("token %s is revoked\n", t.ID)
 				if t.Member != "" {
-					e.printf("member %s joined with it and stays; see rootctl member remove\n", t.Member)
+					e.printf("server %s joined with it and stays; see rootctl server remove\n", t.Member)
 				}
 			})
 		},

@@ -20,13 +20,13 @@ import (
 func newUpgrade(e *env) *cobra.Command {
 	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Upgrade}}, clusterOptions{}
 	back := false
-	c := group("upgrade [FILE...]", "Upgrade all members, and then the second cluster",
+	c := group("upgrade [FILE...]", "Upgrade all servers, and then the second cluster",
 		"upgrade gives the cluster a new rootd: the program itself, or the .tar.gz of a release, one for each platform. It shows the plan and asks. "+
-			"The cluster does the rest, also if you close the terminal. One member after the other hands its sockets to the new program, which is then "+
-			"checked. If it fails, all members go back. Another cluster of the planet follows by itself.\n\n"+
-			"Members run only signed files: see rootctl upgrade trust. upgrade takes the signature from FILE.minisig, or signs with the key of this machine.\n\n"+
-			"With --inventory, the commands of an inventory file install and restart instead. That is for containers, and for members that cannot replace themselves.\n\n"+
-			"While members run two versions, the cluster uses the feature level of the older one. finalize raises the level; "+
+			"The cluster does the rest, also if you close the terminal. One server after the other hands its sockets to the new program, which is then "+
+			"checked. If it fails, all servers go back. Another cluster of the planet follows by itself.\n\n"+
+			"Servers run only signed files: see rootctl upgrade trust. upgrade takes the signature from FILE.minisig, or signs with the key of this machine.\n\n"+
+			"With --inventory, the commands of an inventory file install and restart instead. That is for containers, and for servers that cannot replace themselves.\n\n"+
+			"While servers run two versions, the cluster uses the feature level of the older one. finalize raises the level; "+
 			"after that you cannot go back to the older version.",
 		newUpgradeStatus(e), newUpgradeFinalize(e), newUpgradeHistory(e), newUpgradeTrust(e), newUpgradeSign(e))
 	c.Example = "  rootctl upgrade rootd-VERSION-linux-amd64.tar.gz\n  rootctl upgrade --rollback\n  rootctl upgrade status\n" +
@@ -58,12 +58,12 @@ func newUpgrade(e *env) *cobra.Command {
 	}
 	rollFlags(c, &o, &own)
 	f := c.Flags()
-	f.BoolVar(&back, "rollback", false, "undo an upgrade, broken members first")
-	f.StringVar(&o.save, "save", ".", "directory for a backup of each cluster, saved before the first member is upgraded, without secrets; "+
+	f.BoolVar(&back, "rollback", false, "undo an upgrade, broken servers first")
+	f.StringVar(&o.save, "save", ".", "directory for a backup of each cluster, saved before the first server is upgraded, without secrets; "+
 		"\"\": none. Without --inventory, only if it is given")
-	f.StringVar(&o.To, "to", "", "with --inventory: version that each member must report afterwards")
+	f.StringVar(&o.To, "to", "", "with --inventory: version that each server must report afterwards")
 	f.StringVar(&own.key, "key", "", "sign FILE with the secret key in this file")
-	durationVar(f, &own.watch, "watch", 2*time.Minute, "how long the first member is checked")
+	durationVar(f, &own.watch, "watch", 2*time.Minute, "how long the first server is checked")
 	durationVar(f, &own.bake, "bake", 10*time.Minute, "how long this cluster must be healthy before another one follows")
 	c.MarkFlagsMutuallyExclusive("resume", "rollback", "abandon")
 	return c
@@ -73,15 +73,15 @@ func newRestart(e *env) *cobra.Command {
 	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Restart}}, clusterOptions{}
 	c := &cobra.Command{
 		Use:   "restart",
-		Short: "Restart all members, to apply a new configuration",
-		Long: "restart works like upgrade, but with the program that each member has. Each one first tests its configuration, and then hands its " +
-			"sockets to a new process. For one member, use systemctl reload rootd there.\n\nWith --inventory, it runs the restart command of the inventory file.",
+		Short: "Restart all servers, to apply a new configuration",
+		Long: "restart works like upgrade, but with the program that each server has. Each one first tests its configuration, and then hands its " +
+			"sockets to a new process. For one server, use systemctl reload rootd there.\n\nWith --inventory, it runs the restart command of the inventory file.",
 		Example: "  rootctl restart\n  rootctl restart --inventory clusters.toml --dry-run\n" +
 			"  rootctl restart --inventory clusters.toml --only alice",
 		RunE: func(cmd *cobra.Command, _ []string) error { return e.rollOrOperate(cmd, &o, &own) },
 	}
 	rollFlags(c, &o, &own)
-	c.Flags().Bool("rolling", true, "restart one member after the other (always on)")
+	c.Flags().Bool("rolling", true, "restart one server after the other (always on)")
 	c.MarkFlagsMutuallyExclusive("resume", "abandon")
 	return c
 }
@@ -90,12 +90,12 @@ func rollFlags(c *cobra.Command, o *rollOptions, own *clusterOptions) {
 	f := c.Flags()
 	f.StringVar(&o.fleet, "inventory", "", "use the commands of this inventory file")
 	f.StringVar(&o.Only, "only", "", "only this cluster")
-	f.StringVar(&o.Canary, "canary", "", "begin with this member; with --inventory, [CLUSTER/]MEMBER, and stop until --resume")
-	durationVar(f, &own.settle, "settle", 20*time.Second, "how long each further member is checked")
+	f.StringVar(&o.Canary, "canary", "", "begin with this server; with --inventory, [CLUSTER/]SERVER, and stop until --resume")
+	durationVar(f, &own.settle, "settle", 20*time.Second, "how long each further server is checked")
 	f.BoolVar(&o.plan, "plan", false, "print the steps and every reason for a refusal")
-	f.BoolVar(&o.Force, "force", false, "go on although members or another root have problems")
+	f.BoolVar(&o.Force, "force", false, "go on although servers or another root have problems")
 	f.BoolVar(&o.Resume, "resume", false, "watch the operation under way; with --inventory, continue one that was interrupted or stopped")
-	f.BoolVar(&o.abandon, "abandon", false, "end the operation, and leave all members at their version")
+	f.BoolVar(&o.abandon, "abandon", false, "end the operation, and leave all servers at their version")
 	f.BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
 }
 
@@ -195,18 +195,18 @@ func (e *env) addPrograms(ctx context.Context, v *versions) error {
 }
 
 func (e *env) printVersions(v *versions) {
-	e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all members", v.Understood))
+	e.fields("feature level", strconv.Itoa(v.Used), "understood", fmt.Sprintf("%d by all servers", v.Understood))
 	e.printf("\n")
 	var remarks []string
 	for m, row := range rows(e, v.Members, "NAME", "STATUS", "VERSION", "FEATURE LEVEL", "FORMER", "LAST TURN", "KEYS") {
 		p, turn := cmp.Or(m.Program, new(admin.MemberProgram)), ""
 		if t := p.Turn; t != nil {
 			if turn = t.Outcome; t.Reason != "" {
-				remarks = append(remarks, fmt.Sprintf("! rootd %s failed on member %s: %s", t.Version, m.Name, t.Reason))
+				remarks = append(remarks, fmt.Sprintf("! rootd %s failed on server %s: %s", t.Version, m.Name, t.Reason))
 			}
 		}
 		if p.Refuses != "" {
-			remarks = append(remarks, fmt.Sprintf("member %s takes no FILE: %s", m.Name, p.Refuses))
+			remarks = append(remarks, fmt.Sprintf("server %s takes no FILE: %s", m.Name, p.Refuses))
 		}
 		if p.Follows != "" {
 			remarks = append(remarks, p.Follows)
@@ -235,7 +235,7 @@ func (v *versions) behind() (names []string) {
 func newUpgradeStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
-		Short:   "Show the members' versions, their last turn, and the feature level",
+		Short:   "Show the servers' versions, their last turn, and the feature level",
 		Example: "  rootctl upgrade status\n  rootctl upgrade status -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v, err := e.versions(cmd.Context())
@@ -245,7 +245,7 @@ func newUpgradeStatus(e *env) *cobra.Command {
 			return e.print(v, err, func() {
 				e.printVersions(v)
 				if v.Understood > v.Used {
-					e.note("\nall members understand level %d: rootctl upgrade finalize switches to it; you cannot go back to an older version afterwards", v.Understood)
+					e.note("\nall servers understand level %d: rootctl upgrade finalize switches to it; you cannot go back to an older version afterwards", v.Understood)
 				}
 			})
 		},
@@ -259,8 +259,8 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 	yes := false
 	c := &cobra.Command{
 		Use:     "finalize",
-		Short:   "Raise the feature level to what all members understand",
-		Long:    "finalize raises the cluster's feature level to the highest that every member understands. You cannot go back to the previous version afterwards.",
+		Short:   "Raise the feature level to what all servers understand",
+		Long:    "finalize raises the cluster's feature level to the highest that every server understands. You cannot go back to the previous version afterwards.",
 		Example: "  rootctl upgrade status\n  rootctl upgrade finalize",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v, err := e.versions(cmd.Context())
@@ -277,7 +277,7 @@ func newUpgradeFinalize(e *env) *cobra.Command {
 				e.note("Devices that use a gateway may replace that route once in the next minute, and send directly for a few seconds meanwhile.")
 			}
 			if v.Understood > v.Used && !yes && e.terminal() {
-				if err := e.confirm(fmt.Sprintf("After this, no member can go back to a version below feature level %d. Finalize?", v.Understood)); err != nil {
+				if err := e.confirm(fmt.Sprintf("After this, no server can go back to a version below feature level %d. Finalize?", v.Understood)); err != nil {
 					return err
 				}
 			}

@@ -35,7 +35,7 @@ func TestBadVersions(t *testing.T) {
 		fleet := h.fleet("60s")
 		h.waitHealthy(fleet)
 		code, out := h.run(0, "upgrade", "--fleet", h.fleet(how.patience), "--yes", "--save", "")
-		if code != 1 || !strings.Contains(out, "stopped at member ") || !strings.Contains(out, how.why) || !strings.Contains(out, "--rollback") {
+		if code != 1 || !strings.Contains(out, "stopped at server ") || !strings.Contains(out, how.why) || !strings.Contains(out, "--rollback") {
 			t.Fatalf("%s: exit code %d:\n%s", v, code, out)
 		}
 		t.Logf("%s: %s", v, out)

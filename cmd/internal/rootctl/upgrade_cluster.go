@@ -41,9 +41,9 @@ func (e *env) operate(ctx context.Context, o *rollOptions, c *clusterOptions) er
 	case o.Resume || o.abandon:
 		return e.takeUpOperation(ctx, o)
 	case len(c.files) > 0 && e.address == "" && e.setting("ROOTD_UPGRADE_ACCEPT") == "false": // as the image sets it
-		return &userError{what: "this member keeps the program of its image", hint: "upgrade it with a new image: rootctl help containers"}
+		return &userError{what: "this server keeps the program of its image", hint: "upgrade it with a new image: rootctl help containers"}
 	case o.Only != "" && o.Only != status.Cluster.Name:
-		return usageError("--only %s: this member belongs to cluster %s", o.Only, status.Cluster.Name)
+		return usageError("--only %s: this server belongs to cluster %s", o.Only, status.Cluster.Name)
 	}
 	q := &admin.UpgradeRequest{
 		ID: rollout.NewID(), Kind: o.Kind, By: operatorName(), First: o.Canary, Force: o.Force, Alone: o.Only != "",
@@ -76,13 +76,13 @@ func (e *env) operate(ctx context.Context, o *rollOptions, c *clusterOptions) er
 		return e.notBegun(plan)
 	}
 	if o.Kind == rollout.Upgrade {
-		e.note("the first member is checked for %s, each further one for %s", span(c.watch), span(c.settle))
+		e.note("the first server is checked for %s, each further one for %s", span(c.watch), span(c.settle))
 	}
 	return e.watchOperation(ctx, plan.ID, o.Kind)
 }
 
 func (e *env) planOperation(ctx context.Context, q *admin.UpgradeRequest, line *statusLine) (*admin.UpgradePlan, error) {
-	line.set("the members test the program with their configuration")
+	line.set("the servers test the program with their configuration")
 	defer line.done()
 	client := e.rootd()
 	client.Timeout = max(e.timeout, planWithin)
@@ -95,7 +95,7 @@ func (e *env) planOperation(ctx context.Context, q *admin.UpgradeRequest, line *
 func needsFleet(err error) error {
 	if errors.Is(err, admin.ErrNotFound) {
 		return &userError{
-			what: "this member cannot replace itself: its version is too old, or it does not run on Linux",
+			what: "this server cannot replace itself: its version is too old, or it does not run on Linux",
 			hint: "use --inventory; see rootctl help upgrades",
 		}
 	}
@@ -135,14 +135,14 @@ func (e *env) notBegun(plan *admin.UpgradePlan) error {
 }
 
 func (e *env) printOperationPlan(plan *admin.UpgradePlan) {
-	t := newTable(e.stdout, "TURN", "MEMBER", "ROLE", "FROM", "TO")
+	t := newTable(e.stdout, "TURN", "SERVER", "ROLE", "FROM", "TO")
 	for i, turn := range plan.Turns {
 		t.row(fmt.Sprint(i+1), turn.Member, orDash(turn.Role), turn.From, turn.To)
 	}
 	t.flush()
-	e.printf("\nEach member hands its sockets to a new process, which is then checked.\n")
+	e.printf("\nEach server hands its sockets to a new process, which is then checked.\n")
 	if plan.Kind == rollout.Upgrade {
-		e.printf("If a check fails, all members go back. The cluster does this by itself: you may close this terminal.\n")
+		e.printf("If a check fails, all servers go back. The cluster does this by itself: you may close this terminal.\n")
 	}
 	for _, note := range plan.Notes {
 		e.printf("- %s\n", note)
@@ -208,7 +208,7 @@ func (e *env) takeUpOperation(ctx context.Context, o *rollOptions) error {
 	if _, err := e.rootd().Operate(ctx, admin.OperationStep{ID: now.ID, Phase: admin.PhaseEnd, Text: rollout.LineAbandoned}); err != nil {
 		return err
 	}
-	e.printf("ended the %s by %s; all members keep their version, once a turn that has begun is over\n", now.Kind, now.By)
+	e.printf("ended the %s by %s; all servers keep their version, once a turn that has begun is over\n", now.Kind, now.By)
 	return nil
 }
 
@@ -266,7 +266,7 @@ func (e *env) operationEnded(o *admin.Operation, id, kind string, lines []admin.
 		return err
 	}
 	if failure := rollout.Failure(o, id); failure != "" {
-		return &userError{what: failure, hint: "rootctl upgrade status shows what each member runs"}
+		return &userError{what: failure, hint: "rootctl upgrade status shows what each server runs"}
 	}
-	return &userError{what: fmt.Sprintf("the %s has ended early: %s", kind, last), hint: "rootctl upgrade status shows what each member runs"}
+	return &userError{what: fmt.Sprintf("the %s has ended early: %s", kind, last), hint: "rootctl upgrade status shows what each server runs"}
 }

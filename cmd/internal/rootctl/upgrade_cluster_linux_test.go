@@ -353,7 +353,7 @@ func TestProgramsAreRefused(t *testing.T) {
 	c.must(1, "two files are for linux/", c.upgrade(c.next)...)
 
 	c.must(0, "the secret key is ", append([]string{"upgrade", "trust", "--new"}, second...)...)
-	c.must(1, "member m1: the file is signed by key ", c.upgrade(second...)...)
+	c.must(1, "server m1: the file is signed by key ", c.upgrade(second...)...)
 
 	c.must(0, "wrote ", "upgrade", "sign", c.next)
 	content[len(content)/2]++
@@ -370,9 +370,9 @@ func TestProgramsAreRefused(t *testing.T) {
 	if err := os.Remove(keys); err != nil { // as in a directory of an earlier version
 		t.Fatal(err)
 	}
-	c.must(1, "member m2: no key may sign its programs", c.upgrade()...)
+	c.must(1, "server m2: no key may sign its programs", c.upgrade()...)
 	c.must(0, "RW", append([]string{"upgrade", "trust", filepath.Join(c.Members[0].DataDir, "upgrade.pub")}, second...)...)
-	c.must(1, "no member has a former program", "upgrade", "--rollback", "--yes")
+	c.must(1, "no server has a former program", "upgrade", "--rollback", "--yes")
 	if o, err := c.Admin(0).Operation(c.Ctx); err != nil || len(o.History) > 0 {
 		t.Fatalf("a refusal has left steps: %+v, %v", o, err)
 	}
@@ -385,7 +385,7 @@ func TestProgramsAreRefused(t *testing.T) {
 	m.Args = append(m.Args, "-upgrade-accept=false")
 	c.reboot(m)
 	c.settled("2.0.0")
-	c.must(1, "member m2: upgrade.accept is off", c.upgrade()...)
+	c.must(1, "server m2: upgrade.accept is off", c.upgrade()...)
 }
 
 // serving returns the ID of the process that serves a member, or 0.
@@ -486,7 +486,7 @@ func TestFailureAtTheEndGoesBack(t *testing.T) {
 		t.Fatalf("cannot kill process %d", pid)
 	}
 	c.settled("devel")
-	c.must(0, "the upgrade was taken back: rootd 2.0.0 failed on member m2", "status")
+	c.must(0, "the upgrade was taken back: rootd 2.0.0 failed on server m2", "status")
 }
 
 // TestPackagesTakeTurns installs a new program on all members at once, and reloads them as its package does.
@@ -618,7 +618,7 @@ func TestRemovedKeyIsNotFollowed(t *testing.T) {
 	bob.must(0, "", "upgrade", "trust", "--remove", filepath.Join(alice.Members[0].DataDir, "upgrade.pub"))
 	alice.settled("devel")
 	alice.must(0, "upgrade is complete", alice.upgrade()...)
-	refusal := regexp.MustCompile(`cannot follow: member b1: the file is signed by key \w+, but it trusts only`)
+	refusal := regexp.MustCompile(`cannot follow: server b1: the file is signed by key \w+, but it trusts only`)
 	bob.until("Bob refuses the offer", func() error {
 		if status, _ := bob.ctl("status").CombinedOutput(); !refusal.Match(status) {
 			return errors.New(string(status))

@@ -63,7 +63,7 @@ func parsePublicKeys(arg string) (program.Keys, error) {
 	if err != nil || len(keys) == 0 {
 		return nil, &userError{
 			what: "neither a public key of minisign nor a file with one", usage: true,
-			hint: "such a key has 56 characters and begins with RW; rootctl upgrade trust prints those of a member",
+			hint: "such a key has 56 characters and begins with RW; rootctl upgrade trust prints those of a server",
 		}
 	}
 	return keys, nil
@@ -77,7 +77,7 @@ type upgradeKeyFlag struct {
 
 func (f *upgradeKeyFlag) add(c *cobra.Command, byDefault string) {
 	c.Flags().StringVar(&f.text, "upgrade-key", "",
-		"public key of minisign, or its file, whose programs this member runs after rootctl upgrade; \"none\" for none (default: "+byDefault+")")
+		"public key of minisign, or its file, whose programs this server runs after rootctl upgrade; \"none\" for none (default: "+byDefault+")")
 }
 
 // parse checks the flag before anything is written.
@@ -126,10 +126,10 @@ func newUpgradeTrust(e *env) *cobra.Command {
 	var recoveryKey string
 	c := &cobra.Command{
 		Use:   "trust [KEY]",
-		Short: "Show or change the keys whose programs this member runs",
-		Long: "A member runs a program from rootctl upgrade only if one of its keys has signed it. trust adds a public key of minisign, given as text " +
+		Short: "Show or change the keys whose programs this server runs",
+		Long: "A server runs a program from rootctl upgrade only if one of its keys has signed it. trust adds a public key of minisign, given as text " +
 			"or as a file. Whoever has the secret of that key can run any code as rootd and as rootctl on this machine.\n\n" +
-			"trust changes the file upgrade.pub in the data directory, so run it on each member. It takes effect at once. " +
+			"trust changes the file upgrade.pub in the data directory, so run it on each server. It takes effect at once. " +
 			"rootctl init and rootctl join set the first key. The setting upgrade.accept turns all keys off.\n\n" +
 			"--recovery-key gives this machine the secret key after the one that had it is lost. With any change, it also lets a restore " +
 			"with that recovery key give the change back.",
@@ -139,7 +139,7 @@ func newUpgradeTrust(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case e.address != "":
-				return &userError{what: "keys cannot be changed or read from another machine", hint: "run this on the member", usage: true}
+				return &userError{what: "keys cannot be changed or read from another machine", hint: "run this on the server", usage: true}
 			case create && len(args) > 0, remove && len(args) == 0:
 				return usageError("--remove needs a KEY, and --new takes none")
 			}
@@ -160,7 +160,7 @@ func newUpgradeTrust(e *env) *cobra.Command {
 				err = e.syncWithRecoveryKey(cmd.Context(), recoveryKey, d, !changes)
 			case changes:
 				if renewed := e.renewSpare(); create || !renewed && !remove {
-					e.note("note: to have a restore give this key back, repeat the command with --recovery-key recovery.key on one member")
+					e.note("note: to have a restore give this key back, repeat the command with --recovery-key recovery.key on one server")
 				}
 			}
 			return e.printKeys(keys, err)
@@ -178,7 +178,7 @@ func (e *env) changeKeys(keys program.Keys, args []string, remove bool) (program
 	if len(args) == 0 {
 		own, err := e.ownKey()
 		if err == nil {
-			e.note("the secret key is %s; give the public key below to rootctl upgrade trust on the other members", e.secretKeyPath())
+			e.note("the secret key is %s; give the public key below to rootctl upgrade trust on the other servers", e.secretKeyPath())
 		}
 		return keys.With(own...), err
 	}
@@ -195,7 +195,7 @@ func (e *env) changeKeys(keys program.Keys, args []string, remove bool) (program
 	}
 	left := slices.DeleteFunc(slices.Clone(keys), func(k minisign.PublicKey) bool { return slices.Contains(ids, program.KeyID(k.ID())) })
 	if len(left) == len(keys) {
-		e.note("this member does not trust that key")
+		e.note("this server does not trust that key")
 	}
 	return left, e.trustAsRoot(nil, ids...)
 }
@@ -214,7 +214,7 @@ func (e *env) printKeys(keys program.Keys, err error) error {
 			row(k.ID, k.Key)
 		}
 		if len(all) == 0 {
-			e.note("this member runs no programs from the network; --new makes a key")
+			e.note("this server runs no programs from the network; --new makes a key")
 		}
 	})
 }

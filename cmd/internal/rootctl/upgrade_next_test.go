@@ -136,7 +136,7 @@ func TestNextVersion(t *testing.T) {
 	h.must(0, "alice/m2: next -> devel", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
 	h.equal("rolled back")
 
-	h.must(0, "upgrade: 4 members", "upgrade", "--fleet", fleet, "--yes", "--save", "")
+	h.must(0, "upgrade: 4 servers", "upgrade", "--fleet", fleet, "--yes", "--save", "")
 	h.equal("not finalized")
 	h.must(1, "needs 8, the cluster uses 7", at(0, "config", "set", "last_note", "5")...)
 	h.must(0, "feature level 7 -> 8", at(0, "upgrade", "finalize")...)
@@ -228,7 +228,7 @@ func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 		if err := m.Start(); err != nil {
 			h.Fatal(err)
 		}
-		const hint = "hint: install the version of the other members"
+		const hint = "hint: install the version of the other servers"
 		if err := m.Process().WaitOutput(h.ctx, hint); err != nil {
 			h.Error(err)
 		}

@@ -268,7 +268,7 @@ func (h *operator) stops(fleet string) {
 	h.broken, h.turns = "m2", nil
 	h.mu.Unlock()
 	code, out := h.run(0, "upgrade", "--fleet", fleet, "--yes", "--canary", "m2", "--save", h.dir)
-	if code != 1 || !strings.Contains(out, "stopped at member m2 of alice") || !strings.Contains(out, "hint: the other members are running; fix the cause, then --resume continues, --rollback undoes it") {
+	if code != 1 || !strings.Contains(out, "stopped at server m2 of alice") || !strings.Contains(out, "hint: the other servers are running; fix the cause, then --resume continues, --rollback undoes it") {
 		h.Fatalf("exit code %d:\n%s", code, out)
 	}
 	archives, err := filepath.Glob(filepath.Join(h.dir, "alice-*.rootd"))

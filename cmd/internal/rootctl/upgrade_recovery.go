@@ -125,12 +125,12 @@ func (e *env) syncWithRecoveryKey(ctx context.Context, keyFile string, d *datadi
 		return err
 	case spare == nil || !trust.Keys.Signs(spare.Secret):
 		return &userError{
-			what: fmt.Sprintf("neither this machine nor %s has the secret of a key that this member trusts", keyFile),
+			what: fmt.Sprintf("neither this machine nor %s has the secret of a key that this server trusts", keyFile),
 			hint: "name the recovery key of this cluster. If the secret is lost: rootctl upgrade trust --new here, and " +
-				"rootctl upgrade trust KEY on all other members",
+				"rootctl upgrade trust KEY on all other servers",
 		}
 	case own != nil:
-		return &userError{what: e.secretKeyPath() + " is a key that this member does not trust", hint: "move it away, and repeat the command"}
+		return &userError{what: e.secretKeyPath() + " is a key that this server does not trust", hint: "move it away, and repeat the command"}
 	default:
 		if err := e.putSecretKey(spare.Secret); err != nil {
 			return err

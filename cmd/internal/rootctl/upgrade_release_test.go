@@ -89,9 +89,9 @@ func upgradeFromRelease(t *testing.T, withItsTool bool) {
 		h.equal(when)
 	}
 	kept("before")
-	h.must(0, "upgrade: 3 members", "upgrade", "--fleet", fleet, "--yes", "--to", "devel", "--save", "")
+	h.must(0, "upgrade: 3 ", "upgrade", "--fleet", fleet, "--yes", "--to", "devel", "--save", "")
 	kept("upgraded")
-	h.must(0, "rollback: 3 members", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
+	h.must(0, "rollback: 3 ", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
 	kept("rolled back")
 	if err := swarm.Stop(time.Minute); err != nil {
 		t.Fatal(err)

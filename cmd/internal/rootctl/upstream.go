@@ -111,7 +111,7 @@ func (e *env) warnOfSignature(planet []byte) {
 func newUpstreamStatus(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
-		Short:   "Show the foreign roots, and the member that connects to them",
+		Short:   "Show the foreign roots, and the server that connects to them",
 		Example: "  rootctl upstream status\n  rootctl upstream status -o json | jq .roots",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			u, err := e.rootd().Upstream(cmd.Context())
@@ -186,7 +186,7 @@ func newUpstreamDevices(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			all, err := e.rootd().UpstreamDevices(cmd.Context())
 			return e.print(all, err, func() {
-				for d, row := range rows(e, all, "ADDRESS", "MEMBER", "PATH") {
+				for d, row := range rows(e, all, "ADDRESS", "SERVER", "PATH") {
 					row(d.Address.String(), d.Member, d.Path())
 				}
 			})

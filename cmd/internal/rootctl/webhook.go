@@ -32,7 +32,7 @@ func newWebhook(e *env) *cobra.Command {
 	}
 	test := &cobra.Command{
 		Use:     "test NAME",
-		Short:   "Post a test event from this member",
+		Short:   "Post a test event from this server",
 		Example: "  rootctl webhook test chat",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h, err := e.rootd().TestWebhook(cmd.Context(), args[0])
@@ -48,7 +48,7 @@ func newWebhook(e *env) *cobra.Command {
 			return e.print(h, err, func() { e.printf("webhook %s is removed\n", h.Name) })
 		},
 	}
-	return group("webhook", "Get notified when a device waits, a member is down, or backups fail",
+	return group("webhook", "Get notified when a device waits, a server is down, or backups fail",
 		"The leader posts each event as signed JSON or as a message for a chat, and repeats it until the server takes it.",
 		newWebhookAdd(e), list, test, newWebhookRotate(e), remove)
 }
@@ -62,7 +62,7 @@ func newWebhookAdd(e *env) *cobra.Command {
 			"With -, the URL comes from standard input, and stays out of the shell's history.\n\n" +
 			"Slack, Discord, Mattermost and ntfy get a message that they show. add recognizes their usual URLs; otherwise use --format.",
 		Example: "  rootctl webhook add chat https://chat.example.net/hooks/xxxx --format mattermost\n" +
-			"  rootctl webhook add pager - --subject member,backup <url.txt",
+			"  rootctl webhook add pager - --subject server,backup <url.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if q.Name, q.URL = args[0], args[1]; q.URL == "-" {
 				text, err := io.ReadAll(io.LimitReader(e.stdin, 4096))

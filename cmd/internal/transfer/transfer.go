@@ -51,7 +51,7 @@ func (open Open) Part(q Question, size int64) ([]byte, error) {
 
 // Fetch gets a file from the first member that has it. store must check the digest; if it fails, the next member is asked.
 func (k Kind) Fetch(ctx context.Context, c *cluster.Cluster, digest string, size int64, store func(io.Reader) error) error {
-	failed := errors.New("no other member is up")
+	failed := errors.New("no other server is up")
 	for _, m := range c.View().State().Members {
 		if m.ID == c.ID() || m.Status != fsm.StatusUp {
 			continue

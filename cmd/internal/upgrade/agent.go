@@ -246,5 +246,5 @@ func (a *Agent) reports(ctx context.Context) []admin.MemberProgram {
 }
 
 func describeFailure(member string, t *admin.MemberTurn) string {
-	return "rootd " + t.Version + " failed on member " + member + ": " + t.Reason
+	return "rootd " + t.Version + " failed on server " + member + ": " + t.Reason
 }

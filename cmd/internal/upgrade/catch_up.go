@@ -99,7 +99,7 @@ func (a *Agent) catchUpOnce(ctx context.Context) error {
 		err = errors.New(strings.Join(out.Wrong, "; "))
 	}
 	if err != nil {
-		return fmt.Errorf("member %s cannot take rootd %s from the others yet: %w", strings.Join(p.only, ", "), wanted.Version, err)
+		return fmt.Errorf("server %s cannot take rootd %s from the others yet: %w", strings.Join(p.only, ", "), wanted.Version, err)
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ func (a *Agent) followID(r *otherRoot) string {
 func (a *Agent) followNow(ctx context.Context, r *otherRoot) error {
 	keys, err := a.keys()
 	if err != nil {
-		return fmt.Errorf("member %s: %w", a.Cluster.Name(), err)
+		return fmt.Errorf("server %s: %w", a.Cluster.Name(), err)
 	}
 	p := &plan{Follows: r.Identity.Address, Version: r.Version, Watch: r.Plan.Watch, Settle: r.Plan.Settle}
 	reports := a.reports(ctx)
@@ -158,7 +158,7 @@ func (a *Agent) followNow(ctx context.Context, r *otherRoot) error {
 			continue
 		}
 		if err := keys.Accept(f.Signature); err != nil {
-			return fmt.Errorf("member %s: %w", a.Cluster.Name(), err)
+			return fmt.Errorf("server %s: %w", a.Cluster.Name(), err)
 		}
 		if !a.has(f) {
 			if err := a.download(ctx, r, f, keys); err != nil {

@@ -222,7 +222,7 @@ func (s *site) Replace(ctx context.Context, d *rollout.Driver, t rollout.Turn, _
 	members := s.Cluster.View().State().Members
 	i := slices.IndexFunc(members, func(m fsm.Member) bool { return m.Name == t.Member })
 	if i < 0 {
-		return "", errors.New("it is not a member of the cluster")
+		return "", errors.New("it is not a server of the cluster")
 	}
 	o, watch := order{Operation: d.ID, Back: d.Kind == rollout.Rollback}, s.plan.Settle
 	if d.Kind == rollout.Upgrade && !d.AnyDone() {

@@ -37,7 +37,7 @@ func (a *Agent) servePartner() {
 	a.Partner.Handle(programsPath+"{digest}", func(w http.ResponseWriter, r *http.Request) {
 		file, err := a.store.OpenSigned(r.PathValue("digest"))
 		if err != nil {
-			http.Error(w, "this member does not have that program", http.StatusNotFound)
+			http.Error(w, "this server does not have that program", http.StatusNotFound)
 			return
 		}
 		defer file.Close()
@@ -77,7 +77,7 @@ func (a *Agent) askMember(ctx context.Context, root vl1.Root, member string) ans
 	published := publishedOf(root, s.Endpoints)
 	silent := a.Cluster.Roots.Silent(ctx, root.Identity, published)
 	if s.Trouble == "" && len(silent) > 0 && len(silent) == len(published) {
-		s.Trouble = "member " + s.Member + " does not answer its devices"
+		s.Trouble = "server " + s.Member + " does not answer its devices"
 	}
 	return answer{standing: s, connected: true, open: func(ctx context.Context, digest string, _ int64) (io.ReadCloser, error) {
 		return a.Partner.Get(ctx, member, programsPath+digest)

@@ -168,7 +168,7 @@ const programFiles transfer.Kind = "program-file/1"
 func (a *Agent) fetch(ctx context.Context, f admin.ProgramFile, keys program.Keys) error {
 	err := programFiles.Fetch(ctx, a.Cluster, f.Digest, f.Size, func(r io.Reader) error { return a.receive(r, f, keys) })
 	if err != nil {
-		return fmt.Errorf("cannot get the file from another member: %w", err)
+		return fmt.Errorf("cannot get the file from another server: %w", err)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func LastFailure(state *fsm.State) string {
 // unfinished returns a problem if an upgrade or a restart has begun and is not finished.
 func unfinished(state *fsm.State) (all []problem.Problem) {
 	if o := cluster.OperationOf(state); o.Running && o.ByLeader {
-		step := "no member has had its turn"
+		step := "no server has had its turn"
 		if lines := rollout.Lines(o, o.ID); len(lines) > 1 {
 			step = "last step: " + lines[len(lines)-1].Text
 		}
@@ -71,11 +71,11 @@ func unfinished(state *fsm.State) (all []problem.Problem) {
 	}
 	if len(versions) > 1 {
 		return append(all, problem.VersionsDiffer.Newf("",
-			"an upgrade is not finished: members run %s; see rootctl upgrade status", strings.Join(versions, " and ")))
+			"an upgrade is not finished: servers run %s; see rootctl upgrade status", strings.Join(versions, " and ")))
 	}
 	if understood, _ := state.Understood(); understood > state.Feature() {
 		return append(all, problem.UpgradeNotFinalized.Newf("",
-			"an upgrade is not finalized: the cluster uses feature level %d, and all members understand %d; run rootctl upgrade finalize",
+			"an upgrade is not finalized: the cluster uses feature level %d, and all servers understand %d; run rootctl upgrade finalize",
 			state.Feature(), understood))
 	}
 	return nil

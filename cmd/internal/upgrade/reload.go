@@ -57,7 +57,7 @@ func (a *Agent) Reload(ctx context.Context, q admin.ReloadRequest) (*admin.Reloa
 		a.obey(order{Operation: q.ID, local: true, newEpoch: ordered})
 	default:
 		if err := a.propose(ctx, q.ID, rollout.Restart, "reload of "+r.Name[:min(len(r.Name), 50)], p); errors.Is(err, admin.ErrRefused) {
-			return &admin.Reload{Text: "waiting for the turn of another member"}, nil
+			return &admin.Reload{Text: "waiting for the turn of another server"}, nil
 		} else if err != nil {
 			return nil, err
 		}

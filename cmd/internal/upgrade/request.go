@@ -40,7 +40,7 @@ func (a *Agent) AddProgram(_ context.Context, file io.Reader, signature string) 
 		f, err = a.store.AddSigned(file, signature, keys)
 	}
 	if err != nil {
-		return nil, admin.Refuse("member "+a.Cluster.Name()+" does not take the file", err.Error(), "nothing was changed; see rootctl help upgrades")
+		return nil, admin.Refuse("server "+a.Cluster.Name()+" does not take the file", err.Error(), "nothing was changed; see rootctl help upgrades")
 	}
 	return &admin.ProgramFile{Digest: f.Digest, Size: f.Size, Platform: f.Platform, Signature: signature}, nil
 }
@@ -104,8 +104,8 @@ func (a *Agent) begin(ctx context.Context, q *admin.UpgradeRequest, p *plan) (*a
 	out := &admin.UpgradePlan{ID: q.ID, Kind: q.Kind, Turns: []admin.UpgradeTurn{}, Notes: []string{}, Wrong: []string{}}
 	switch operation, running := latest(state); {
 	case state.Feature() < fsm.KindOperatePlan.Level():
-		return nil, admin.Refuse(q.Kind, fmt.Sprintf("the cluster uses feature level %d, and cannot replace its members itself yet", state.Feature()),
-			"use an inventory file until all members have this version, then run rootctl upgrade finalize")
+		return nil, admin.Refuse(q.Kind, fmt.Sprintf("the cluster uses feature level %d, and cannot replace its servers itself yet", state.Feature()),
+			"use an inventory file until all servers have this version, then run rootctl upgrade finalize")
 	case len(rollout.Lines(operation, q.ID)) > 0:
 		out.Begun = true
 		return out, nil
@@ -200,15 +200,15 @@ func (a *Agent) planMembers(ctx context.Context, kind string, p *plan, out *admi
 	for _, m := range a.Cluster.View().State().Members {
 		switch v, asked := versions[m.Name]; {
 		case m.Status != fsm.StatusUp && (p.Force || kind == rollout.Rollback):
-			out.Notes = append(out.Notes, fmt.Sprintf("member %s is %v, and is left out: repeat this when it is up", m.Name, m.Status))
+			out.Notes = append(out.Notes, fmt.Sprintf("server %s is %v, and is left out: repeat this when it is up", m.Name, m.Status))
 		case !asked:
 		case v.Refusal != "":
-			out.Wrong = append(out.Wrong, fmt.Sprintf("member %s: %s", m.Name, v.Refusal))
+			out.Wrong = append(out.Wrong, fmt.Sprintf("server %s: %s", m.Name, v.Refusal))
 		case kind == rollout.Upgrade && p.Version != "" && v.To.Version != p.Version:
 			out.Wrong = append(out.Wrong, fmt.Sprintf("the files have different versions: %s and %s", p.Version, v.To.Version))
 		case kind == rollout.Upgrade && v.upToDate():
 			p.Version = v.To.Version
-			out.Notes = append(out.Notes, fmt.Sprintf("member %s runs %s already", m.Name, v.To.Version))
+			out.Notes = append(out.Notes, fmt.Sprintf("server %s runs %s already", m.Name, v.To.Version))
 		default:
 			if p.Members = append(p.Members, m.Name); kind == rollout.Upgrade {
 				p.Version = v.To.Version
@@ -231,7 +231,7 @@ func formerVersions(reports []admin.MemberProgram, out *admin.UpgradePlan) map[s
 		}
 	}
 	if len(versions) == 0 {
-		out.Wrong = append(out.Wrong, "no member has a former program: none was upgraded this way, or the upgrade is finalized or taken back")
+		out.Wrong = append(out.Wrong, "no server has a former program: none was upgraded this way, or the upgrade is finalized or taken back")
 	}
 	return versions
 }
@@ -267,7 +267,7 @@ func (a *Agent) prepareAll(ctx context.Context, p *plan) map[string]prepared {
 // planTurns adds the order of the members, and what prevents the first turn.
 func (a *Agent) planTurns(ctx context.Context, kind string, p *plan, versions map[string]prepared, out *admin.UpgradePlan) error {
 	if p.First != "" && !slices.Contains(p.Members, p.First) && len(out.Wrong) == 0 && len(p.Members) > 0 {
-		out.Wrong = append(out.Wrong, fmt.Sprintf("%q is not one of the members that get a turn", p.First))
+		out.Wrong = append(out.Wrong, fmt.Sprintf("%q is not one of the servers that get a turn", p.First))
 	}
 	d := a.newDriver(kind, p, kind == rollout.Rollback)
 	seen, err := d.ObserveAll(ctx)

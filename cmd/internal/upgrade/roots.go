@@ -36,16 +36,16 @@ func (a *Agent) standing() standing {
 	s := standing{Member: r.Name, Members: len(state.Members), Version: build.Current().Version, Busy: operation.Running, Keys: r.Keys}
 	for _, m := range state.Members {
 		if status := state.StatusOf(m.ID); status != fsm.StatusUp {
-			s.Trouble = fmt.Sprintf("member %s is %v", m.Name, status)
+			s.Trouble = fmt.Sprintf("server %s is %v", m.Name, status)
 		} else if m.Version != s.Version {
-			s.Trouble = fmt.Sprintf("member %s runs %s", m.Name, m.Version)
+			s.Trouble = fmt.Sprintf("server %s runs %s", m.Name, m.Version)
 		}
 	}
 	if a.Cluster.Replica.Stats().LeaderID == "" || !r.Ready {
-		s.Trouble = "member " + r.Name + " is not ready, or has no leader"
+		s.Trouble = "server " + r.Name + " is not ready, or has no leader"
 	}
 	if r.Turn != nil && r.Turn.Outcome == admin.TurnStuck {
-		s.Trouble = "member " + r.Name + " should go back, but cannot"
+		s.Trouble = "server " + r.Name + " should go back, but cannot"
 	}
 	if s.Busy {
 		s.Trouble = fmt.Sprintf("%s by %s is under way", operation.Kind, operation.By)
@@ -85,7 +85,7 @@ func (r *otherRoot) forecast(p *plan) string {
 	case r.Version == p.Version:
 		return fmt.Sprintf("root %v runs %s already", r.Identity.Address, r.Version)
 	case !slices.Contains(r.Keys, signer):
-		return fmt.Sprintf("root %v does not follow: its member %s does not trust key %s", r.Identity.Address, r.Member, signer)
+		return fmt.Sprintf("root %v does not follow: its server %s does not trust key %s", r.Identity.Address, r.Member, signer)
 	}
 	return fmt.Sprintf("root %v runs %s, and follows by itself once this cluster has been healthy for %v", r.Identity.Address, r.Version, p.Bake)
 }
@@ -139,7 +139,7 @@ func summarize(root vl1.Root, answers []answer, thorough bool) *otherRoot {
 		}
 	}
 	if r.standing != nil && r.Trouble == "" && thorough && len(members) < r.Members {
-		r.Trouble = fmt.Sprintf("only %d of its %d members answer", len(members), r.Members)
+		r.Trouble = fmt.Sprintf("only %d of its %d servers answer", len(members), r.Members)
 	}
 	return r
 }

@@ -19,7 +19,7 @@ func TestWhatAnswersSayAboutARoot(t *testing.T) {
 		want     string
 	}{
 		"all members":           {[]answer{member("a", ""), member("b", "")}, true, "runs 1.0 and is healthy"},
-		"one at two endpoints":  {[]answer{member("a", ""), member("a", ""), {}}, true, "only 1 of its 2 members answer"},
+		"one at two endpoints":  {[]answer{member("a", ""), member("a", ""), {}}, true, "only 1 of its 2 servers answer"},
 		"a sample":              {[]answer{member("a", "")}, false, "and is healthy"},
 		"the first has trouble": {[]answer{member("a", "it is slow"), member("b", "")}, true, "it is slow"},
 		"the last has trouble":  {[]answer{member("a", ""), member("b", "it is slow")}, true, "it is slow"},

@@ -113,7 +113,7 @@ func problemsOf(state *fsm.State, s *settings, r *report) (all []problem.Problem
 	}
 	if r != nil && r.Deaf && s.World() != nil {
 		all = append(all, problem.UpstreamSilent.Newf("", "no foreign root answers %s, so new devices of the foreign planet cannot join: "+
-			"let UDP out from every member, and check that the planet is current", state.MemberName(r.Speaker)))
+			"let UDP out from every server, and check that the planet is current", state.MemberName(r.Speaker)))
 	}
 	return all
 }

@@ -160,12 +160,12 @@ func (w *watcher) memberChanges(state *fsm.State, next *records.Told) (events []
 		data, told := map[string]string{"member": m.Name}, slices.Contains(next.Down, m.Name)
 		switch {
 		case m.Status == fsm.StatusUp && told:
-			events = append(events, newEvent(state, w.now(), "member.up", "Member "+m.Name+" is up again.", data))
+			events = append(events, newEvent(state, w.now(), "member.up", "Server "+m.Name+" is up again.", data))
 		case m.Status != fsm.StatusDown || told:
 		case w.downSince[m.Name].IsZero():
 			w.downSince[m.Name] = time.Now()
 		case time.Since(w.downSince[m.Name]) >= downFor:
-			text := "Member " + m.Name + " is down. Start it again, or replace it."
+			text := "Server " + m.Name + " is down. Start it again, or replace it."
 			events = append(events, newEvent(state, w.now(), problem.EventMemberDown, text, data))
 			next.Down = append(next.Down, m.Name)
 		}

@@ -74,7 +74,7 @@ func render(format string, e *records.Event, now time.Time) (*message, error) {
 		header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Title": {mime.QEncoding.Encode("utf-8", e.Type)}}
 		return &message{[]byte(text), header}, nil
 	default:
-		return nil, fmt.Errorf("this member does not know the format %q", format)
+		return nil, fmt.Errorf("this server does not know the format %q", format)
 	}
 	body, err := json.Marshal(fields)
 	return jsonMessage(body), err

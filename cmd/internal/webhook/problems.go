@@ -200,7 +200,7 @@ func (c *problemChange) text(state *fsm.State) string {
 	first := c.problems[0]
 	heading := fmt.Sprintf("%s [%s]", c.kind.Title, c.kind.Code)
 	if first.Member != "" {
-		heading += ", at member " + first.Member
+		heading += ", at server " + first.Member
 	}
 	if len(c.problems) > 1 {
 		heading += fmt.Sprintf(", and %d more", len(c.problems)-1)

@@ -92,7 +92,7 @@ func (s *Service) RotateWebhook(ctx context.Context, q *admin.WebhookRotation) (
 		case i < 0:
 			return notFound(q.Name)
 		case tx.State.Feature() < fsm.RecordsLevel:
-			return admin.Refuse(what, "older members would sign only with the new secret", "rootctl upgrade finalize")
+			return admin.Refuse(what, "older servers would sign only with the new secret", "rootctl upgrade finalize")
 		}
 		h := &b.Hooks[i]
 		to, err := s.targetOf(h)

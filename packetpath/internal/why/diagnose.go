@@ -103,7 +103,7 @@ func (d *diagnosis) fail(what string, c *cause) bool {
 	if late := d.seen.Late; late > mostLate && what != "rules" { // all other checks after the observation wait for packets
 		const text = "not certain, because the timers of this check were late by %.1f s: it seems that %s"
 		c = &cause{kind: admin.CauseUnknown, finding: fmt.Sprintf(text, late.Seconds(), c.finding)}
-		c.hint = "ask again when the members are less busy"
+		c.hint = "ask again when the servers are less busy"
 	}
 	d.note(what, admin.CheckFailed, c.finding)
 	d.out.Cause, d.out.Finding, d.out.Hint, d.out.Command = c.kind, c.finding, c.hint, c.command

@@ -140,7 +140,7 @@ func TestDiagnose(t *testing.T) {
 		}},
 		{well, "192.168.7.0/24 through printer", (*scene).lan},
 		{well, "10.0.0.0/24, without a gateway", func(s *scene) { s.route("0.0.0.0/0", "10.0.0.7", "10.0.0.2"); s.Device = s.printer }},
-		{well, "nas:80 answers member m2", func(s *scene) { s.service(dead, alive) }},
+		{well, "nas:80 answers server m2", func(s *scene) { s.service(dead, alive) }},
 
 		{admin.CauseRule, "ndp from laptop to printer is dropped (sender, for a multicast", func(s *scene) {
 			s.overIPv6()
@@ -181,7 +181,7 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseUnknown, "during the check", func(s *scene) { s.Receiver.Seen, s.Receiver.Quiet = wellAny, 2*time.Second }},
 		{admin.CauseNoRoute, "to another device", func(s *scene) { s.lan(); sender(s).Seen |= RoutesElsewhere }},
 		{admin.CauseSilent, "printer does not answer now", func(s *scene) { s.Receiver.Seen = 0; s.setRules(t, "drop;") }},
-		{admin.CauseSilent, "its last member, m9, is down", func(s *scene) { s.Receiver, s.printer.DownMember = Report{}, "m9" }},
+		{admin.CauseSilent, "its last server, m9, is down", func(s *scene) { s.Receiver, s.printer.DownMember = Report{}, "m9" }},
 		{admin.CauseNotJoined, "has left", func(s *scene) { s.Receiver.Seen = Alive }},
 		{admin.CauseOldConfig, "does not confirm", func(s *scene) { s.Receiver.Seen = Alive | Joined }},
 		{admin.CauseOldConfig, "m2, lacks the last changes", func(s *scene) { s.Receiver.Seen, s.Receiver.Behind = Alive, true }},
@@ -193,7 +193,7 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseRule, "to 192.168.7.20", func(s *scene) { s.lan(); s.setRules(t, "drop ipdest 192.168.7.0/24;\naccept;") }},
 		{admin.CauseRule, "answer from 192.168.7.20", func(s *scene) { s.lan(); s.setRules(t, "drop not chr ipauth;\naccept;") }},
 		{admin.CauseRule, "dropped", func(s *scene) { s.Receiver = Report{Failure: "old"}; s.setRules(t, "drop;") }},
-		{admin.CausePath, "no member is asked", func(s *scene) { s.Receiver.Seen &^= HearsPeer }},
+		{admin.CausePath, "no server is asked", func(s *scene) { s.Receiver.Seen &^= HearsPeer }},
 		{admin.CausePath, "m1 relays packets from printer", func(s *scene) { sender(s).Seen &^= HearsPeer; sender(s).Relayed = 1 }},
 		{admin.CausePath, "the check have restored the path", func(s *scene) { s.FoundDeadPath = true }},
 		{admin.CausePath, "does not accept the answer", func(s *scene) { sender(s).Seen &^= GetsAnswer }},
@@ -216,7 +216,7 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseUnknown, "is in 192.168.7.0/24 itself", func(s *scene) { s.lan(); sender(s).InLAN = true }},
 		{admin.CauseHost, "routes packets, but", func(s *scene) { s.lan(); s.Receiver.Seen = wellAny | Forwards }},
 		{admin.CauseHost, "does not reach 192.168.7.20", func(s *scene) { s.lan(); s.Receiver.Seen = wellAny | NoHost }},
-		{admin.CauseHost, "does not answer member m1", func(s *scene) { s.service(dead) }},
+		{admin.CauseHost, "does not answer server m1", func(s *scene) { s.service(dead) }},
 		{admin.CauseFirewall, "on printer drops tcp/9100", func(s *scene) { s.Receiver.Seen = wellAny }},
 		{admin.CauseFirewall, "on printer rejects", func(s *scene) { s.Receiver.Seen = wellAny | Rejected }},
 		{admin.CauseClosed, "refuses", func(s *scene) { s.Receiver.Seen = wellAny | Closed }},
@@ -229,7 +229,7 @@ func TestDiagnose(t *testing.T) {
 		{admin.CauseUnknown, "printer runs Android", func(s *scene) { s.Receiver.LinkOnly, s.Receiver.Seen = true, wellAny }},
 		{admin.CauseUnknown, "laptop ignores test packets", func(s *scene) { sender(s).Seen = wellAny | GetsAnswer }},
 		{admin.CauseUnknown, "answers a ping, but", func(s *scene) { sender(s).Seen &^= ResetsDest }},
-		{admin.CauseUnknown, "no member that has a target", func(s *scene) { s.service() }},
+		{admin.CauseUnknown, "no server that has a target", func(s *scene) { s.service() }},
 		{admin.CauseUnknown, "gateway of 192.168.7.0/24 itself", func(s *scene) { s.route("192.168.7.0/24", "10.0.0.1", "192.168.7.20") }},
 	} {
 		s := newScene(t)

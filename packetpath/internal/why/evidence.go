@@ -104,7 +104,7 @@ func Merge(reports []Report) (all Report) {
 		all.Failure = cmp.Or(all.Failure, firstFailure(reports))
 	}
 	if !all.Seen.Has(Joined) && all.Answered > mostUnanswered {
-		all.Failure = cmp.Or(all.Failure, "only at the start of the check, so it may be moving to another member")
+		all.Failure = cmp.Or(all.Failure, "only at the start of the check, so it may be moving to another server")
 	}
 	return all
 }

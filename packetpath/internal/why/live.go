@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-const askAgain = "ask again in two minutes; rootctl status shows whether all members are up and upgraded"
+const askAgain = "ask again in two minutes; rootctl status shows whether all servers are up and upgraded"
 
 func (d *diagnosis) reportOf(p *Party) *Report {
 	if p == d.Sender {
@@ -41,9 +41,9 @@ func (d *diagnosis) devices() bool {
 			why := fmt.Sprintf("%s had missed its last configuration, and got it from this check", p)
 			d.skip("device", why, "try the connection again; if devices often miss configurations, their paths lose large UDP packets")
 		case r.Ahead:
-			d.skip("device", fmt.Sprintf("member %s has newer settings for %s than this member", r.Member, p), "ask that member")
+			d.skip("device", fmt.Sprintf("server %s has newer settings for %s than this server", r.Member, p), "ask that server")
 		default:
-			d.pass("device", "%s answers member %s, and has the current configuration", p, r.Member)
+			d.pass("device", "%s answers server %s, and has the current configuration", p, r.Member)
 		}
 	}
 	return true
@@ -61,10 +61,10 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 	case !r.Seen.Has(Alive):
 		c.kind, c.finding = admin.CauseSilent, fmt.Sprintf("%s does not answer now", p)
 		if !r.Reaches {
-			c.finding += ": no member has seen it in the last minutes"
+			c.finding += ": no server has seen it in the last minutes"
 		}
 		if p.DownMember != "" {
-			c.finding += fmt.Sprintf("; its last member, %s, is down", p.DownMember)
+			c.finding += fmt.Sprintf("; its last server, %s, is down", p.DownMember)
 		}
 		c.hint = "check that it is on and online, that ZeroTier runs there, and that it still has the planet of this root"
 		if p == d.Sender && slices.ContainsFunc(d.Routes, func(r Route) bool { return r.Target.Bits() == 0 && r.LeftOut == Given }) {
@@ -73,15 +73,15 @@ func (d *diagnosis) unwell(p *Party, r *Report) *cause {
 		c.command = "zerotier-cli peers"
 	case r.Behind:
 		c.kind = admin.CauseOldConfig
-		c.finding = fmt.Sprintf("%s has an old configuration: its member, %s, lacks the last changes", p, r.Member)
-		c.hint, c.command = "that member is cut off from the leader, or cannot write to its disk", "rootctl status"
+		c.finding = fmt.Sprintf("%s has an old configuration: its server, %s, lacks the last changes", p, r.Member)
+		c.hint, c.command = "that server is cut off from the leader, or cannot write to its disk", "rootctl status"
 	case !r.Seen.Has(Joined):
 		c.kind, c.finding = admin.CauseNotJoined, fmt.Sprintf("%s answers, but it has left this network", p)
 		c.hint, c.command = "join the network on the device", "zerotier-cli join "+d.Network.ID.String()
 	default:
 		c.kind = admin.CauseOldConfig
 		c.finding = fmt.Sprintf("%s answers small packets, but does not confirm the current configuration, so it keeps an old one", p)
-		c.hint = fmt.Sprintf("look for something that drops large UDP packets between member %s and the device, such as a tunnel", r.Member)
+		c.hint = fmt.Sprintf("look for something that drops large UDP packets between server %s and the device, such as a tunnel", r.Member)
 	}
 	return c
 }
@@ -102,7 +102,7 @@ func (d *diagnosis) packets() bool {
 	}
 	for _, p := range d.parties() {
 		if r := d.reportOf(p); r.Quiet > mostQuiet+r.RoundTrip { // its silence would look like a firewall
-			return d.skip("packets", fmt.Sprintf("%s fell silent during the check, or went to another member", p), "ask again")
+			return d.skip("packets", fmt.Sprintf("%s fell silent during the check, or went to another server", p), "ask again")
 		}
 	}
 	if !d.interfaces() || !d.path() || !d.senderRoute() || !d.answer() {
@@ -143,7 +143,7 @@ func (d *diagnosis) interfaces() bool {
 
 func (d *diagnosis) path() bool {
 	if d.receiver == nil {
-		return d.pass("path", "member %s offers the service to %s", d.seen.Sender.Member, d.Sender)
+		return d.pass("path", "server %s offers the service to %s", d.seen.Sender.Member, d.Sender)
 	}
 	for _, way := range [2][2]*Party{{d.Sender, d.receiver}, {d.receiver, d.Sender}} {
 		from, to := way[0], way[1]
@@ -171,7 +171,7 @@ func (d *diagnosis) path() bool {
 	case d.OtherRoots || d.Sender.Upstream != nil || d.receiver.Upstream != nil:
 		return d.pass("path", "frames arrive both ways: directly, or through a root outside this cluster")
 	}
-	return d.pass("path", "direct: frames arrive both ways, and no member relays them")
+	return d.pass("path", "direct: frames arrive both ways, and no server relays them")
 }
 
 // lost explains frames that leave one device and are not accepted by the other.
@@ -187,11 +187,11 @@ func (d *diagnosis) lost(from, to *Party) *cause {
 		c.hint = "give both the planet of this root, or turn on forwarding and give the other device the moon: see docs/upstream.md"
 	case d.reportOf(to).Relayed != 0: // these packets are encrypted, and need not be the frames
 		c.at = to
-		c.finding += fmt.Sprintf(", although member %s relays packets from %s", d.reportOf(to).Member, from)
+		c.finding += fmt.Sprintf(", although server %s relays packets from %s", d.reportOf(to).Member, from)
 		c.hint = fmt.Sprintf("%s may have an old certificate or old tags of %s, or the frames take a dead direct path; "+
 			"ask again, and restart ZeroTier on both if this stays", to, from)
 	default:
-		c.finding += ", and no member is asked to relay them"
+		c.finding += ", and no server is asked to relay them"
 		c.hint = fmt.Sprintf("%s uses a dead direct path, or another root; wait a few minutes, or restart ZeroTier on it", from)
 	}
 	return c
@@ -317,7 +317,7 @@ func (d *diagnosis) service() bool {
 	const dnsPort = 53
 	switch forwarded := IsForwarded(d.Service, d.Traffic); {
 	case !forwarded && (d.Protocol == ICMP || d.Service.DNS && d.Port == dnsPort):
-		return d.pass("answer", "members answer %s for %s themselves", d.Traffic, d.Service.Name)
+		return d.pass("answer", "servers answer %s for %s themselves", d.Traffic, d.Service.Name)
 	case !forwarded:
 		return d.fail("answer", &cause{
 			kind: admin.CauseClosed, finding: fmt.Sprintf("the service %s has no forward for %s", d.Service.Name, d.Traffic),
@@ -328,18 +328,18 @@ func (d *diagnosis) service() bool {
 	good := slices.IndexFunc(tried, func(t Target) bool { return t.Failure == "" })
 	switch {
 	case len(tried) == 0:
-		return d.skip("answer", "no member that has a target for the port has tried it", askAgain)
+		return d.skip("answer", "no server that has a target for the port has tried it", askAgain)
 	case good < 0:
 		t := tried[0]
 		return d.fail("answer", &cause{
 			kind: admin.CauseHost, hint: "start the program, or correct the forward",
-			finding: fmt.Sprintf("the target %s of %s does not answer member %s: %s", t.To, d.Service.Name, t.Member, t.Failure),
+			finding: fmt.Sprintf("the target %s of %s does not answer server %s: %s", t.To, d.Service.Name, t.Member, t.Failure),
 		})
 	case d.Protocol == UDP:
 		why := fmt.Sprintf("the target %s does not refuse a datagram, which is all that UDP shows", tried[good].To)
 		return d.skip("answer", why, d.tryIt())
 	}
-	return d.pass("answer", "the target %s answers member %s", tried[good].To, tried[good].Member)
+	return d.pass("answer", "the target %s answers server %s", tried[good].To, tried[good].Member)
 }
 
 // senderFirewall is last, because its failure proves nothing: a firewall that ignores strangers still lets its own connections out.

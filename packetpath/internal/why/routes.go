@@ -139,7 +139,7 @@ func withoutNextHop(r *Route) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; the next hop of the route is not set up on %s, so traffic through it stops while no member runs: "+
+	return fmt.Sprintf("; the next hop of the route is not set up on %s, so traffic through it stops while no server runs: "+
 		"run the install command of a new gateway invitation there", strings.Join(names, " and "))
 }
 

@@ -112,7 +112,7 @@ func (d *drill) run(ctx context.Context) (times Times, err error) {
 }
 
 func (d *drill) join(ctx context.Context, n int) error {
-	d.Progress(fmt.Sprintf("member %d joins", n))
+	d.Progress(fmt.Sprintf("server %d joins", n))
 	first := d.client(1)
 	defer first.Close()
 	token, err := first.CreateToken(ctx, admin.TokenRequest{Note: "drill"})
@@ -155,14 +155,14 @@ func (d *drill) rootctl(ctx context.Context, n int, args ...string) error {
 		const shown = 2000 // bytes at the end of the output
 		output := strings.TrimSpace(p.Output())
 		err = cmp.Or(err, fmt.Errorf("exit code %d", code))
-		return fmt.Errorf("rootctl %s for member %d: %w:\n%s", args[0], n, err, output[max(0, len(output)-shown):])
+		return fmt.Errorf("rootctl %s for server %d: %w:\n%s", args[0], n, err, output[max(0, len(output)-shown):])
 	}
 	return nil
 }
 
 // start starts member n and waits until it is ready.
 func (d *drill) start(ctx context.Context, n int) error {
-	d.Progress(fmt.Sprintf("member %d starts", n))
+	d.Progress(fmt.Sprintf("server %d starts", n))
 	m := &procs.Member{Binary: d.Rootd, DataDir: d.dataDir(n), UDP: address(n, udpPorts), Cluster: address(n, clusterPorts), HTTP: address(n, httpPorts)}
 	if err := m.Start(); err != nil {
 		return err
@@ -179,11 +179,11 @@ func (d *drill) awaitState(ctx context.Context, n int) error {
 		st, err := c.Status(ctx)
 		switch {
 		case err != nil:
-			return fmt.Errorf("member %d: %w", n, err)
+			return fmt.Errorf("server %d: %w", n, err)
 		case st.Cluster.Contents == d.Contents && st.Cluster.Members == d.Members:
 			return nil
 		case !wait.For(ctx, 50*time.Millisecond):
-			return fmt.Errorf("member %d has contents %s, the backup %s: %w", n, st.Cluster.Contents, d.Contents, ctx.Err())
+			return fmt.Errorf("server %d has contents %s, the backup %s: %w", n, st.Cluster.Contents, d.Contents, ctx.Err())
 		}
 	}
 }

@@ -112,7 +112,7 @@ func (b binaries) drill(t *testing.T, m *procs.Member) {
 	switch output := p.Output(); {
 	case err == nil && code != 0 && strings.Contains(output, "make a network"):
 		t.Logf("drill skipped: cannot create a network:\n%s", output)
-	case err != nil || code != 0 || !strings.Contains(output, "passed: 2 members"):
+	case err != nil || code != 0 || !strings.Contains(output, "passed: 2 servers"):
 		t.Errorf("drill: exit code %d, %v:\n%s", code, err, output)
 	}
 	if es, err := os.ReadDir(room); err != nil || len(es) != 0 {

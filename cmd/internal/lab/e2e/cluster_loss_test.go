@@ -215,7 +215,7 @@ func (f *fleet) removed(*vl1.World, *device) {
 	f.start(out)
 	p := f.Members[out].Process()
 	code, err := p.Wait(ctx)
-	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: this member cannot rejoin") {
+	if output := p.Output(); err != nil || code != 1 || !strings.Contains(output, "removed from the cluster") || !strings.Contains(output, "hint: this server cannot rejoin") {
 		f.Errorf("exit code %d, %v; output:\n%s", code, err, output)
 	}
 

@@ -178,7 +178,7 @@ func TestOldCopy(t *testing.T) {
 	f.start(1)
 	for i := range 2 {
 		eventually(t, "the status reports the old copy and the fix", func() bool {
-			return strings.Contains(f.problems(i), "old copy") && strings.Contains(f.problems(i), "rootctl member readmit m2")
+			return strings.Contains(f.problems(i), "old copy") && strings.Contains(f.problems(i), "rootctl server readmit m2")
 		})
 	}
 	if status(t, f.Members[1]).Ready {

@@ -366,7 +366,7 @@ func TestRestoreSeesTheSituation(t *testing.T) {
 	m.Kill()
 	m.refuses("start rootd", "restore", "--yes")
 	putFile(t, filepath.Join(m.DataDir, datadir.DirRaft), nil)
-	m.says("the log of this member is damaged", "restore", "--yes")
+	m.says("the log of this server is damaged", "restore", "--yes")
 	m.start()
 	m.hasAuthorized(firstDevice)
 
@@ -384,7 +384,7 @@ func TestRestoreSeesTheSituation(t *testing.T) {
 	second.awaitOutput("runs without a quorum", "restore", "--dry-run")
 	second.Kill()
 	second.refuses("only into a running cluster", "restore", "--at", "5 minutes ago", "--yes")
-	second.says("is the only member of the cluster", "restore", "--yes")
+	second.says("is the only server of the cluster", "restore", "--yes")
 	second.start()
 	second.hasAuthorized(firstDevice)
 }

@@ -79,7 +79,7 @@ func TestOnlyIPv6(t *testing.T) {
 	four, atFour := b.machineWith(t, 4, true, false)
 	args := []string{"join", newToken(t, first, admin.TokenRequest{}), "--name", "four", "--yes", "--data-dir", four.DataDir}
 	p := procs.StartTest(t, procs.Command{Path: atFour.rootctl(), Args: args})
-	if code, _ := p.Wait(deadline(t)); code == 0 || !strings.Contains(p.Output(), "member six has only IPv6, and this machine only IPv4") {
+	if code, _ := p.Wait(deadline(t)); code == 0 || !strings.Contains(p.Output(), "server six has only IPv6, and this machine only IPv4") {
 		t.Errorf("exit code %d:\n%s", code, p.Output())
 	}
 }

@@ -127,7 +127,7 @@ func (b binaries) repairAnotherState(t *testing.T) {
 		eventually(t, "the metrics name the member", func() bool {
 			return strings.Contains(f.metrics(i), `rootd_member_repair{cause="state_differs",member="m3"} 1`)
 		})
-		if out := b.ctl(t, m, "status"); !strings.Contains(out, "member m3 had another state than the majority") {
+		if out := b.ctl(t, m, "status"); !strings.Contains(out, "server m3 had another state than the majority") {
 			t.Errorf("status of member %d:\n%s", i+1, out)
 		}
 	}

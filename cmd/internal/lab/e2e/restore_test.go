@@ -147,7 +147,7 @@ func (b binaries) lastSurvivor(t *testing.T) {
 	}
 	out := b.ctl(t, f.Members[2], "recover", "--yes")
 	t.Logf("rootctl recover:\n%s", out)
-	refused("is already the only member of its cluster", "--yes")
+	refused("is already the only server of its cluster", "--yes")
 
 	peers[2].deaf.Store(true)
 	f.start(2)

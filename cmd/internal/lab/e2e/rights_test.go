@@ -155,7 +155,7 @@ func TestNetworkRoleOpensNoConnection(t *testing.T) {
 		"POST /networks/" + home + "/services":  form("do", "save", "revision", fmt.Sprint(n.Revision), "resolvers", "127.0.0.1:22"),
 		"POST /networks/" + home + "/services?": form("do", "add", "service", "ssh", "to", "127.0.0.1:22"),
 	} {
-		v.gets(http.StatusForbidden, "members would connect", request, body, bearer...)
+		v.gets(http.StatusForbidden, "servers would connect", request, body, bearer...)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestRevokedCredentials(t *testing.T) {
 	}
 	s.says("ends for 1 device", "network", "invitation", "revoke", "home", invitation.ID, "--cascade")
 	s.says("expired", "network", "device", "show", "home", invited[0].id.Address.String())
-	s.says("member m2 joins", "changes", "--by", "TOKEN", "--what", "m2", "--since", "1h")
+	s.says("server m2 joins", "changes", "--by", "TOKEN", "--what", "m2", "--since", "1h")
 	if log := m.Process().Output(); !strings.Contains(log, `by="token ci" what="create token`) {
 		t.Errorf("the log of the server lacks a change:\n%s", log)
 	}

@@ -332,7 +332,7 @@ func (l *whyLab) whyWhenSettled(c connection) (d *admin.Diagnosis) {
 	l.Helper()
 	l.await("the devices have settled at their members", func() bool {
 		d = l.why(c)
-		hasMoved := strings.Contains(d.Finding, "has just come to its member") || strings.Contains(d.Finding, "moving to another member")
+		hasMoved := strings.Contains(d.Finding, "has just come to its server") || strings.Contains(d.Finding, "moving to another server")
 		return d.Cause != admin.CauseUnknown || !hasMoved
 	})
 	return d

@@ -83,7 +83,7 @@ func TestWhyBesideRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if hasNoTestPackets := strings.Contains(string(version), "feature level 4"); hasNoTestPackets {
-		want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its member, m1, runs an older version")
+		want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its server, m1, runs an older version")
 	} else {
 		want(atOld, true, "", "all is well")
 	}

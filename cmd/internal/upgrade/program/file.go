@@ -34,7 +34,7 @@ func executable(file io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(file)
 	switch magic, _ := in.Peek(4); {
 	case bytes.HasPrefix(magic, []byte("!<ar")), bytes.HasPrefix(magic, []byte("\xed\xab\xee\xdb")):
-		return nil, errors.New("the file is a package: install it on each member, or use the .tar.gz of that release")
+		return nil, errors.New("the file is a package: install it on each server, or use the .tar.gz of that release")
 	case !bytes.HasPrefix(magic, []byte("\x1f\x8b")):
 		return in, nil
 	}

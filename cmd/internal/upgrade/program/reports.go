@@ -67,13 +67,13 @@ func SecretProblems(all []Report) []problem.Problem {
 	if lost == nil {
 		return nil
 	}
-	fix := "rootctl upgrade trust --new on one member, and rootctl upgrade trust KEY on all others"
+	fix := "rootctl upgrade trust --new on one server, and rootctl upgrade trust KEY on all others"
 	if len(lost.trust.Sealed) > 0 {
-		fix = "rootctl upgrade trust --recovery-key recovery.key on a member"
+		fix = "rootctl upgrade trust --recovery-key recovery.key on a server"
 	}
-	where := "is on member %s, which is down; if it is lost: run %s"
+	where := "is on server %s, which is down; if it is lost: run %s"
 	if lost.removed {
-		where = "was on member %s, which is gone: run %s"
+		where = "was on server %s, which is gone: run %s"
 	}
 	return []problem.Problem{problem.UpgradeKeyLost.Newf(lost.Member, "the key that signs upgrades "+where, lost.Member, fix)}
 }
@@ -84,7 +84,7 @@ func SpareProblems(all []Report) []problem.Problem {
 	if holder < 0 || slices.ContainsFunc(all, func(r Report) bool { return len(r.trust.Sealed) > 0 }) {
 		return nil
 	}
-	const text = "no backup has the key that signs upgrades: on member %s, run rootctl upgrade trust --recovery-key recovery.key"
+	const text = "no backup has the key that signs upgrades: on server %s, run rootctl upgrade trust --recovery-key recovery.key"
 	return []problem.Problem{problem.UpgradeKeyUnsaved.Newf("", text, all[holder].Member)}
 }
 

@@ -118,7 +118,7 @@ func TestLostSecret(t *testing.T) {
 		}
 	}
 	for _, c := range []struct{ m1, m2, notice string }{
-		{"", "secret", "on member m2, run rootctl upgrade trust --recovery-key"},
+		{"", "secret", "on server m2, run rootctl upgrade trust --recovery-key"},
 		{"spare", "secret", ""},
 		{"secret down", "", ""}, // the other notice tells of it
 		{"", "", ""},            // the key is off the servers

@@ -108,9 +108,9 @@ func (c Commands) awaitReturn(ctx context.Context, d *Driver, t Turn, was *Membe
 		case err != nil:
 			why = err.Error()
 		case m == nil:
-			return nil, errors.New("it is not a member of the cluster")
+			return nil, errors.New("it is not a server of the cluster")
 		case m.LogGone && d.Kind != Rollback:
-			return nil, errors.New("it lost its log; use --rollback or rootctl member readmit " + t.Member)
+			return nil, errors.New("it lost its log; use --rollback or rootctl server readmit " + t.Member)
 		case m.LogGone && !readmitted:
 			if why, err = "its log is gone", c.readmit(ctx, d, t); err != nil {
 				why += ", and " + err.Error()
@@ -173,7 +173,7 @@ func (d *Driver) Unreachable(ctx context.Context) (turns []Turn, err error) {
 		}
 		members := c.Members
 		if len(members) == 0 && len(c.Admin) == 1 && !strings.Contains(strings.Join(c.Rollback, " "), "{member}") {
-			members = []Vars{{"name": "its member"}}
+			members = []Vars{{"name": "its server"}}
 		}
 		for _, m := range members {
 			command, err := c.Command(c.Rollback, m["name"])
@@ -205,7 +205,7 @@ func (c Commands) Abandon(ctx context.Context, d *Driver) (found bool, err error
 		case err != nil:
 			return found, err
 		case s.Stale != nil && !s.Operation.Running:
-			return found, &Error{What: fmt.Sprintf("cluster %s: %v", s.Cluster, s.Stale), Fix: "start the members that are down"}
+			return found, &Error{What: fmt.Sprintf("cluster %s: %v", s.Cluster, s.Stale), Fix: "start the servers that are down"}
 		case !s.Operation.Running:
 			continue
 		}
@@ -222,7 +222,7 @@ func (c Commands) Abandon(ctx context.Context, d *Driver) (found bool, err error
 		if _, err := c.Operate(ctx, s.Cluster, admin.OperationStep{ID: d.ID, Phase: admin.PhaseEnd, Text: LineAbandoned}); err != nil {
 			return found, err
 		}
-		d.Out.Result(fmt.Sprintf("%s: ended the %s by %s; all members keep their version", s.Cluster, s.Operation.Kind, s.Operation.By))
+		d.Out.Result(fmt.Sprintf("%s: ended the %s by %s; all servers keep their version", s.Cluster, s.Operation.Kind, s.Operation.By))
 	}
 	return found, nil
 }

@@ -342,7 +342,7 @@ func (d *Driver) Finish(ctx context.Context) error {
 	if err := d.End(ctx, last); err != nil || !inVain {
 		return err
 	}
-	return &Error{What: "nothing was installed: each member has the version that it had before", Fix: "check the upgrade command of the inventory file"}
+	return &Error{What: "nothing was installed: each server has the version that it had before", Fix: "check the upgrade command of the inventory file"}
 }
 
 // End ends the operation with a last line.

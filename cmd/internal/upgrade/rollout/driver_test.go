@@ -168,7 +168,7 @@ func TestInterruptDoesNotShortenThePause(t *testing.T) {
 		s.during = func(turn string) error { at[turn] = time.Now(); return nil }
 		ctx, cancel := context.WithTimeout(s.Context(), 5*time.Minute)
 		defer cancel()
-		if err := s.drive(ctx, begin); err == nil || !strings.Contains(err.Error(), "paused before member b2") {
+		if err := s.drive(ctx, begin); err == nil || !strings.Contains(err.Error(), "paused before server b2") {
 			s.Fatal(err)
 		}
 		s.expect(resume, "", "upgrade b2", "upgrade b3", "upgrade b1")

@@ -137,7 +137,7 @@ func (f *Fleet) check() (wrong []string) {
 		members := map[string]bool{}
 		for _, m := range c.Members {
 			if m["name"] == "" || members[m["name"]] {
-				wrong = append(wrong, name+": a member has no name, or is listed twice")
+				wrong = append(wrong, name+": a server has no name, or is listed twice")
 			}
 			members[m["name"]] = true
 		}
@@ -189,7 +189,7 @@ func (c *Cluster) Command(template []string, member string) ([]string, error) {
 	}
 	switch {
 	case len(missing) > 0:
-		return nil, fmt.Errorf("%w: cluster %s: member %s has no %s", ErrFleet, c.Name, member, strings.Join(missing, ", "))
+		return nil, fmt.Errorf("%w: cluster %s: server %s has no %s", ErrFleet, c.Name, member, strings.Join(missing, ", "))
 	case len(out) == 0 || out[0] == "":
 		return nil, fmt.Errorf("%w: cluster %s has no command for this", ErrFleet, c.Name)
 	}

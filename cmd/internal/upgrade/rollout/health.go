@@ -42,18 +42,18 @@ func (m *Member) silent() bool {
 func (m *Member) problems(all bool) (wrong []string) {
 	switch {
 	case m.LogGone:
-		wrong = append(wrong, fmt.Sprintf("member %s has lost its log: rootctl member readmit %[1]s", m.Name))
+		wrong = append(wrong, fmt.Sprintf("server %s has lost its log: rootctl server readmit %[1]s", m.Name))
 	case m.Status != admin.StatusUp:
-		wrong = append(wrong, fmt.Sprintf("member %s is %s", m.Name, m.Status))
+		wrong = append(wrong, fmt.Sprintf("server %s is %s", m.Name, m.Status))
 	case m.Lag > maxLag:
-		wrong = append(wrong, fmt.Sprintf("member %s is %d entries behind", m.Name, m.Lag))
+		wrong = append(wrong, fmt.Sprintf("server %s is %d entries behind", m.Name, m.Lag))
 	}
 	if len(m.Unanswered) > 0 {
-		wrong = append(wrong, fmt.Sprintf("member %s does not answer a HELLO at %s", m.Name, strings.Join(m.Unanswered, ", ")))
+		wrong = append(wrong, fmt.Sprintf("server %s does not answer a HELLO at %s", m.Name, strings.Join(m.Unanswered, ", ")))
 	}
 	for _, p := range m.Problems {
 		if all || m.NotReady || endangersLog(p) {
-			wrong = append(wrong, fmt.Sprintf("member %s: %s", m.Name, p.Text))
+			wrong = append(wrong, fmt.Sprintf("server %s: %s", m.Name, p.Text))
 		}
 	}
 	return wrong
@@ -98,10 +98,10 @@ func (v *View) quorumProblems(stopping string) (wrong []string) {
 		wrong = append(wrong, fmt.Sprintf("%d of %d voters are up: none may stop", up, voters))
 	}
 	if voters == 1 && len(v.Members) > 1 {
-		wrong = append(wrong, "one voter alone: it must not stop; the other members vote once they have been stable for a while")
+		wrong = append(wrong, "one voter alone: it must not stop; the other servers vote once they have been stable for a while")
 	}
 	if voters == 2 {
-		wrong = append(wrong, "two voters: neither may stop; add a third member first, and wait until it votes")
+		wrong = append(wrong, "two voters: neither may stop; add a third server first, and wait until it votes")
 	}
 	return wrong
 }

@@ -65,7 +65,7 @@ func Make(o Options, seen []View, bake time.Duration) (*Plan, error) {
 		}
 	}
 	if !found {
-		return nil, fmt.Errorf("no member of these clusters is named %s", o.Canary)
+		return nil, fmt.Errorf("no server of these clusters is named %s", o.Canary)
 	}
 	return p, nil
 }

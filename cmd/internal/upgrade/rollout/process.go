@@ -78,7 +78,7 @@ func (d *Driver) awaitCommand(ctx context.Context, name string) error {
 	}
 	if host != Hostname() {
 		d.Out.Result(fmt.Sprintf("%s: an earlier run started its command on %s as process %d; if it is still running, "+
-			"it may restart the member again", name, host, pid))
+			"it may restart the server again", name, host, pid))
 		return nil
 	}
 	for until := time.Now().Add(d.Fleet.Rollout.Patience); leadsSession(pid); {

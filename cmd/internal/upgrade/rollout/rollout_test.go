@@ -46,7 +46,7 @@ func TestFleetFile(t *testing.T) {
 		t.Errorf("command %q, %v", got, err)
 	}
 	for why, c := range map[string]func() ([]string, error){
-		"member a3 has no {host}":           func() ([]string, error) { return f.Clusters[0].Command(f.Clusters[0].Upgrade, "a3") },
+		"server a3 has no {host}":           func() ([]string, error) { return f.Clusters[0].Command(f.Clusters[0].Upgrade, "a3") },
 		"cluster bob has no command":        func() ([]string, error) { return f.Clusters[1].Command(f.Clusters[1].Upgrade, "b1") },
 		"cluster alice has no command for ": func() ([]string, error) { return f.Clusters[0].Command(f.Clusters[0].Rollback, "a1") },
 	} {
@@ -71,7 +71,7 @@ func TestFleetFileMistakes(t *testing.T) {
 		file + "\n[[cluster]]\nname='bob'\nadmin=['x']":               "cluster bob is listed twice",
 		"[rollout]\nsettle='-1s'\n[[cluster]]\nname='a'\nadmin=['x']": "negative",
 		"[rollout]\nmax_lost_peers=2\n":                               "not between 0 and 1",
-		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a member has no name",
+		"[[cluster]]\nname='a'\nadmin=['x']\n[[cluster.member]]\n":    "a server has no name",
 		"[[cluster]": "inventory file",
 	} {
 		if _, err := rollout.Parse(text); !errors.Is(err, rollout.ErrFleet) || !strings.Contains(err.Error(), want) {
@@ -156,13 +156,13 @@ func TestProblems(t *testing.T) {
 		"":                                  view("a", "lvv"),
 		" ":                                 view("a", "l"),
 		"there is no leader":                change(func(v *rollout.View) { v.Leader = "" }),
-		"member a2 is suspect":              change(func(v *rollout.View) { v.Members[1].Status = "suspect" }),
+		"server a2 is suspect":              change(func(v *rollout.View) { v.Members[1].Status = "suspect" }),
 		"none may stop":                     change(func(v *rollout.View) { v.Members[1].Status = "down" }),
 		"two voters":                        view("a", "lv"),
 		"one voter alone":                   view("a", "lnn"),
 		"entries behind":                    change(func(v *rollout.View) { v.Members[2].Lag = 100_000 }),
 		"HELLO at 192.0.2.1:9993":           change(func(v *rollout.View) { v.Members[2].Unanswered = []string{"192.0.2.1:9993"} }),
-		"a: member a2: disk is nearly full": change(func(v *rollout.View) { v.Members[1].Problems = problem.DiskLow.If("a2", "disk is nearly full") }),
+		"a: server a2: disk is nearly full": change(func(v *rollout.View) { v.Members[1].Problems = problem.DiskLow.If("a2", "disk is nearly full") }),
 		"restart by joe since now":          change(func(v *rollout.View) { v.Busy = "restart by joe since now" }),
 	} {
 		wrong := v.Problems()

@@ -58,12 +58,12 @@ func (d *Driver) stopped(ctx context.Context, t Turn, why error) error {
 		choices = "--resume continues, --rollback undoes it"
 	}
 	if errors.Is(why, errPaused) {
-		return &Error{fmt.Sprintf("paused before member %s of %s; all members are running", t.Member, t.Cluster), choices, why}
+		return &Error{fmt.Sprintf("paused before server %s of %s; all servers are running", t.Member, t.Cluster), choices, why}
 	}
 	if d.open[t.Name()] && !d.InPlace {
 		choices += ". Until then, " + t.Member + " may stay drained"
 	}
-	return &Error{fmt.Sprintf("stopped at member %s of %s: %v", t.Member, t.Cluster, why), "the other members are running; fix the cause, then " + choices, why}
+	return &Error{fmt.Sprintf("stopped at server %s of %s: %v", t.Member, t.Cluster, why), "the other servers are running; fix the cause, then " + choices, why}
 }
 
 // turn handles one member: check all clusters, let the installer replace it, compare the metrics.
@@ -76,7 +76,7 @@ func (d *Driver) turn(ctx context.Context, t Turn) error {
 	}
 	member := before.Member(t.Member)
 	if member == nil {
-		return errors.New("it is not a member of the cluster")
+		return errors.New("it is not a server of the cluster")
 	}
 	if !d.InPlace && !d.open[name] && member.drained() {
 		if err := d.Record(ctx, t.Cluster, "%s%s", lineWasDrained, name); err != nil {
