@@ -14,7 +14,7 @@ var _ admin.Steering = (*fakeMember)(nil)
 // Explain implements [admin.Steering]: peer 1 and any IP are in Paris and belong to m1.
 func (*fakeMember) Explain(_ context.Context, who, member string) (*admin.Explanations, error) {
 	if member == "m9" {
-		return nil, fmt.Errorf("%w: there is no member m9", admin.ErrNotFound)
+		return nil, fmt.Errorf("%w: there is no server m9", admin.ErrNotFound)
 	}
 	measured, distance := 12.5, 97.25
 	x := admin.Explanation{
