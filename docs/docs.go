@@ -1,39 +1,11 @@
 // Package docs holds the pages of the manual, so that rootctl prints the page that matches its own version, on a machine without a
-// browser. The pages are Markdown, written for people, and tests compare their generated parts with the code.
+// browser. It contains nothing else: the pages are Markdown, written for people, and generated parts of them are compared with the
+// code by tests.
 package docs
 
-import (
-	"cmp"
-	"embed"
-)
+import "embed"
 
 // Pages are the Markdown files of the manual. Those for operators are at the top, those for developers in internals.
 //
 //go:embed *.md internals/*.md
 var Pages embed.FS
-
-// formerPages maps the files of former pages to those that have their text.
-var formerPages = map[string]string{
-	"access.md":        "security.md",
-	"addresses.md":     "ports.md",
-	"clocks.md":        "troubleshooting.md",
-	"consistency.md":   "admin-api.md",
-	"fleet.md":         "second-cluster.md",
-	"fleet-by-hand.md": "internals/clusters-by-hand.md",
-	"handoff.md":       "steering.md",
-	"link.md":          "internals/transport.md",
-	"logging.md":       "internals/logging.md",
-	"members.md":       "servers.md",
-	"performance.md":   "scaling.md",
-	"relays.md":        "ports.md",
-	"repair.md":        "disaster-recovery.md",
-	"versions.md":      "upgrades.md",
-	"web-server.md":    "portal.md",
-	"why.md":           "troubleshooting.md",
-}
-
-// Current returns the file in [Pages] that has the text of a former page, such as "ports.md" for "relays.md". It returns any other name
-// unchanged. Bookmarks, and the messages of older members, still name former pages.
-func Current(file string) string {
-	return cmp.Or(formerPages[file], file)
-}

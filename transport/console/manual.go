@@ -15,6 +15,7 @@ import (
 	"github.com/russross/blackfriday/v2"
 
 	"github.com/rootd/rootd/docs"
+	"github.com/rootd/rootd/internal/pagename"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -32,7 +33,7 @@ func manual() *page {
 	return &page{
 		path: "/manual", template: "manual.html", narrows: true,
 		show: func(q *request) (any, error) {
-			name := docs.Current(cmp.Or(q.FormValue("page"), "console.md"))
+			name := pagename.Current(cmp.Or(q.FormValue("page"), "console.md"))
 			markdown, err := fs.ReadFile(docs.Pages, name)
 			if err != nil {
 				return nil, &admin.Error{Status: http.StatusNotFound, Why: "the manual has no page " + name}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rootd/rootd/docs"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/internal/pagename"
 	"github.com/rootd/rootd/transport/safefs"
 )
 
@@ -91,7 +92,7 @@ func newHelp(e *env) *cobra.Command {
 				listTopics(e, all)
 				return nil
 			}
-			file := docs.Current(strings.TrimSuffix(path.Base(args[0]), ".md") + ".md")
+			file := pagename.Current(strings.TrimSuffix(path.Base(args[0]), ".md") + ".md")
 			name := strings.TrimSuffix(path.Base(file), ".md")
 			for _, p := range all {
 				if len(args) == 1 && p.name == name {

@@ -1,13 +1,15 @@
-package docs
+package pagename
 
 import (
 	"io/fs"
 	"testing"
+
+	"github.com/rootd/rootd/docs"
 )
 
 func TestFormerPagesLeadToPages(t *testing.T) {
 	for former := range formerPages {
-		if _, err := fs.Stat(Pages, Current(former)); err != nil {
+		if _, err := fs.Stat(docs.Pages, Current(former)); err != nil {
 			t.Errorf("%s: %v", former, err)
 		}
 	}
