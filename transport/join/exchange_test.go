@@ -85,7 +85,7 @@ func TestRefusals(t *testing.T) {
 		{"clock behind", func(m *machine) { m.c.set(func() { m.c.skew = time.Hour }) }, join.CodeClock, "1h0m0s behind the cluster's", true},
 		{"too old", func(m *machine) { m.o.Feature = 2 }, join.CodeVersion, "rootd 1.2.3 is too old: it supports feature level 2, the cluster uses 3", true},
 		{"too new", func(m *machine) { m.o.Feature = 6 }, join.CodeVersion, "too new: it supports feature level 6, the servers 4", true},
-		{"name taken", func(m *machine) { m.o.Name = "m1" }, join.CodeName, "another server has the name m1", true},
+		{"name taken", func(m *machine) { m.o.Name = "m1" }, join.CodeName, "another member has the name m1", true},
 		{"name that cannot be", func(m *machine) { m.o.Name = "-m" }, join.CodeName, "is invalid", false},
 		{"endpoint taken", func(m *machine) { m.o.Endpoints = []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993")} }, join.CodeEndpoint, "192.0.2.1:9993", true},
 		{"endpoint twice", func(m *machine) { m.o.Endpoints = append(m.o.Endpoints, m.o.Endpoints[0]) }, join.CodeEndpoint, "twice", false},

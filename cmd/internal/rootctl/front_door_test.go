@@ -75,7 +75,8 @@ func TestHelpHasOneWordForOneThing(t *testing.T) {
 	former := regexp.MustCompile(`(?i)(^|[^\w.])(peers?|snapshots?|archives?|fleet|partner|the pages|other cluster|` +
 		`members?|deauthoriz\w*|shut.out|rootctl changes|network rules)([^\w.-]|\.\s|\.?$)`)
 	otherMeanings := strings.NewReplacer("zerotier-cli peers", "", "archive of a release", "",
-		"JSON of networks and members", "") // as ZeroTier Central calls devices
+		"JSON of networks and members", "", // as ZeroTier Central calls devices
+		"device, member, backup", "", "--subject member", "") // the subjects of webhooks, which begin the types of their events
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Hidden || c.Name() == "help" {

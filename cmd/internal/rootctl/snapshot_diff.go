@@ -140,12 +140,12 @@ func otherDifferences(a, b *snapshot.Meta, old, next *fsm.State) []otherDifferen
 	for i := range old.Members {
 		m := &old.Members[i]
 		now, _ := next.Member(m.ID)
-		add(fmt.Sprint("server ", m.ID), memberOf(m), memberOf(now))
+		add(fmt.Sprint("member ", m.ID), memberOf(m), memberOf(now))
 	}
 	for i := range next.Members {
 		m := &next.Members[i]
 		if _, both := old.Member(m.ID); !both {
-			add(fmt.Sprint("server ", m.ID), "", memberOf(m))
+			add(fmt.Sprint("member ", m.ID), "", memberOf(m))
 		}
 	}
 	return list

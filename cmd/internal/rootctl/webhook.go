@@ -62,7 +62,7 @@ func newWebhookAdd(e *env) *cobra.Command {
 			"With -, the URL comes from standard input, and stays out of the shell's history.\n\n" +
 			"Slack, Discord, Mattermost and ntfy get a message that they show. add recognizes their usual URLs; otherwise use --format.",
 		Example: "  rootctl webhook add chat https://chat.example.net/hooks/xxxx --format mattermost\n" +
-			"  rootctl webhook add pager - --subject server,backup <url.txt",
+			"  rootctl webhook add pager - --subject member,backup <url.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if q.Name, q.URL = args[0], args[1]; q.URL == "-" {
 				text, err := io.ReadAll(io.LimitReader(e.stdin, 4096))
