@@ -32,7 +32,7 @@ func newWebhook(e *env) *cobra.Command {
 	}
 	test := &cobra.Command{
 		Use:     "test NAME",
-		Short:   "Post a test event from this member",
+		Short:   "Post a test event from this server",
 		Example: "  rootctl webhook test chat",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			h, err := e.rootd().TestWebhook(cmd.Context(), args[0])
@@ -48,7 +48,7 @@ func newWebhook(e *env) *cobra.Command {
 			return e.print(h, err, func() { e.printf("webhook %s is removed\n", h.Name) })
 		},
 	}
-	return group("webhook", "Get notified when a device waits, a member is down, or backups fail",
+	return group("webhook", "Get notified when a device waits, a server is down, or backups fail",
 		"The leader posts each event as signed JSON or as a message for a chat, and repeats it until the server takes it.",
 		newWebhookAdd(e), list, test, newWebhookRotate(e), remove)
 }
@@ -89,7 +89,7 @@ func newWebhookAdd(e *env) *cobra.Command {
 	}
 	c.Flags().StringSliceVar(&q.Subjects, "subject", nil, "only events about these: "+strings.Join(admin.Subjects(), ", ")+" (default: all)")
 	c.Flags().StringVar(&q.Format, "format", "", "one of "+strings.Join(admin.WebhookFormats(), ", ")+" (default: by the URL)")
-	c.Flags().Var((*secondsFlag)(&q.RetrySeconds), "retry-for", "how long an event is repeated, at most 7d (default: 6h)")
+	c.Flags().Var((*shortSecondsFlag)(&q.RetrySeconds), "retry-for", "how long an event is repeated, at most 7d (default: 6h)")
 	return c
 }
 
