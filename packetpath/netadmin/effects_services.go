@@ -87,7 +87,7 @@ func (l *effectList) addFilteredNames(set *network.Set, old, n *network.Network)
 				l.addf("names-filtered", name, text, d.Label(), name)
 				return
 			}
-			hint := "rootctl network rules explain shows why"
+			hint := "rootctl network policy explain shows why"
 			if len(n.Tags) > 0 {
 				hint = "rootctl network service set --tag gives services a tag"
 			}

@@ -117,7 +117,7 @@ func (r *review) warnOfSideEffects(c *changedNetwork, found reach.Comparison) {
 		return
 	}
 	for _, change := range slices.Concat(found.Gains, found.Losses) {
-		if change.Reach.Warning == "" {
+		if change.Reach != nil && change.Reach.Warning == "" {
 			change.Reach.Warning = "as a side effect, this changes who reaches whom"
 			return
 		}

@@ -258,7 +258,7 @@ func TestPreviewDoesNotGrowWithTheOwners(t *testing.T) {
 	found := manyOwners(t, 10_000)()
 	got := each(found.Gains, func(c reach.Change) string { return c.Reach.Summary })
 	want := []string{
-		"guests (999 devices) can now reach pc-1 on tcp/9100", "everybody (10000 devices) can now reach their own devices on tcp/22",
+		"guests (999 devices) can now reach pc-1 on tcp/9100", "everybody (10,000 devices) can now reach their own devices on tcp/22",
 	}
 	if !found.Complete || !slices.Equal(got, want) {
 		t.Errorf("complete: %t, got %q", found.Complete, got)

@@ -112,7 +112,8 @@ func policyHistory() *page {
 func showHistory(q *request) (any, error) {
 	const mostVersions, mostRecords = 50, 1 << 20
 	if q.session.rights.Limited() {
-		return nil, &admin.Error{Status: http.StatusForbidden, Why: "the history is part of the audit log, which needs a login for all networks"}
+		const why = "the history is part of the audit log, which needs a login for all networks"
+		return nil, &admin.Error{Status: http.StatusForbidden, Why: why}
 	}
 	n, err := q.network()
 	if err != nil {

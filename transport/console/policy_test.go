@@ -69,7 +69,8 @@ type editedMember struct{ warningMember }
 
 func (*editedMember) Changes(context.Context) ([]admin.ChangeRecord, error) {
 	change := admin.FieldChange{Field: admin.FieldPolicy, Before: "staff reach nas\n", After: "guests reach nas\n"}
-	details := &admin.ChangeDetails{Objects: []admin.ChangedObject{{Kind: admin.ObjectNetwork, Network: home, Fields: []admin.FieldChange{change}}}}
+	network := admin.ChangedObject{Kind: admin.ObjectNetwork, Network: home, Fields: []admin.FieldChange{change}}
+	details := &admin.ChangeDetails{Objects: []admin.ChangedObject{network}}
 	return []admin.ChangeRecord{{By: "ann", What: "change network " + home.String(), Details: details}}, nil
 }
 

@@ -1,10 +1,9 @@
 package rootctl
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -60,12 +59,8 @@ func (e *env) printReach(r *admin.ReachChange) {
 		return
 	}
 	for i, side := range []admin.ReachSide{r.From, r.To} {
-		names := strings.Join(side.Names, ", ")
-		if more := side.Devices - len(side.Names); more > 0 {
-			names += fmt.Sprintf(" and %s more", count(more))
-		}
-		if names != "" {
-			e.note("  %s %s", [...]string{"from:", "to:  "}[i], names)
+		if side.Devices > 0 {
+			e.note("  %s %s", [...]string{"from:", "to:  "}[i], human.ListOf(side.Names, side.Devices))
 		}
 	}
 }

@@ -28,7 +28,7 @@ func (c *comparison) addWarnings(groups []*group, changes []Change, direction in
 
 func (c *comparison) gainWarning(g *group) string {
 	isEverybody := func(kinds []*kind) bool { return deviceCount(devicesAmong(kinds)) == c.devices }
-	if g.ports == onAllPorts && isEverybody(g.senders) && isEverybody(g.targets) {
+	if g.ports == onAllPorts && c.devices > 1 && isEverybody(g.senders) && isEverybody(g.targets) {
 		return "every device then reaches every other one, on all ports"
 	}
 	acl := c.versions[1].policy

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
@@ -219,9 +220,9 @@ func (p *phrase) parts() []string {
 	case p.count <= mostSpelledOut:
 		return slices.Concat(p.words, slices.Sorted(slices.Values(namesOf(p.rest, mostSpelledOut))))
 	case len(p.words) > 0:
-		return append(slices.Clip(p.words), fmt.Sprintf("%d other devices", p.count))
+		return append(slices.Clip(p.words), human.Count(p.count)+" other devices")
 	}
-	return []string{fmt.Sprintf("%d devices", p.count)}
+	return []string{human.Count(p.count) + " devices"}
 }
 
 // name returns the shortest text for the devices of some kinds. It may also mean the kind either, which may be nil. hasWords is false if
@@ -296,7 +297,7 @@ func (c *comparison) summarizeSide(kinds, opposite []*kind) (parts []string, sid
 	}
 	parts, hasWords := c.vocabulary().name(devices, either)
 	if hasWords {
-		parts = []string{fmt.Sprintf("%s (%s)", enumerate(parts, 0), devicesText(count))}
+		parts = []string{fmt.Sprintf("%s (%s)", enumerate(parts, 0), human.Plural(count, "device", "devices"))}
 	}
 	if hasWords || count > mostSpelledOut {
 		side.Devices = count
@@ -306,11 +307,4 @@ func (c *comparison) summarizeSide(kinds, opposite []*kind) (parts []string, sid
 		slices.Sort(side.Names)
 	}
 	return append(parts, c.machines(kinds)...), side
-}
-
-func devicesText(count int) string {
-	if count == 1 {
-		return "1 device"
-	}
-	return fmt.Sprintf("%d devices", count)
 }

@@ -46,7 +46,7 @@ func TestPolicyCommands(t *testing.T) {
 	b.ctl(t, m, "network", "set", "home", "--add-route", "192.168.7.0/24 through pi")
 
 	says("network rules set home DIR/home.policy --check", "is good: a policy of 5 sentences")
-	says("network rules set home DIR/home.policy --dry-run", "+ everybody reaches dns", "can no longer reach")
+	says("network rules set home DIR/home.policy --dry-run --show-devices", "+ everybody reaches dns", "can no longer reach")
 	says("network policy set home DIR/home.policy", "network home has a policy of 5 sentences", "no route leads to internet")
 	says("network device set home laptop --tag role=staff")
 	says("network rules explain home laptop printer", `line 8: "staff reach printer on tcp/9100"`, "no sentence lets laptop reach printer")
