@@ -106,7 +106,7 @@ func TestWhatIsNotTakenOverIsNamed(t *testing.T) {
 		{`"relays": ["1122334455", "x"]`, in, "1 of 2 relays left out"},
 		{`"dns": {"servers": ["dns.lan"]}`, in, "1 of 1 DNS servers left out"},
 		{`"capabilities": [{"id": 7, "default": true}]`, in, "capability 7 is a default"},
-		{`"private": false`, `{"authorized": false, "lastDeauthorizedTime": 6}`, "a deauthorized device gets no configuration"},
+		{`"private": false`, `{"authorized": false, "lastDeauthorizedTime": 6}`, "a blocked device gets no configuration"},
 		{`"name": ""`, `{"authorized": true, "ipAssignments": ["10.1"]}`, "1 of 1 IP addresses left out"},
 		{`"name": ""`, `{"authorized": true, "remoteTraceTarget": "1122334455"}`, "remoteTraceTarget"},
 		{`"rules": null`, in, "rules is not a list"},
