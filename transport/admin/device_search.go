@@ -17,7 +17,8 @@ type DeviceSearcher interface {
 type DeviceSearch struct {
 	Network vl2.NetworkID `query:"network"` // zero: all networks
 	// Search has words that must all match, in any case: a part of the name, the owner or the note, the beginning of the ZeroTier address
-	// or of an IP address, or a whole IP address. If no device matches, a word may also be a public IP address, or the beginning of a DNS name.
+	// or of an IP address, or a whole IP address. If no device matches, a word may also be a public IP address, or the beginning of a
+	// DNS name.
 	Search string `query:"search"`
 	Owner  string `query:"owner"` // the whole name of the owner, or "none"
 	Page   string `query:"page"`  // [DevicePage.Next] of the page before

@@ -53,7 +53,9 @@ func PeopleIn(text string) []string {
 
 // isStoredAddress reports whether a text is certainly one address in its stored form.
 func isStoredAddress(text string) bool {
-	isPlain := func(part string) bool { return part != "" && strings.Trim(part, "abcdefghijklmnopqrstuvwxyz0123456789._+-") == "" }
+	isPlain := func(part string) bool {
+		return part != "" && strings.Trim(part, "abcdefghijklmnopqrstuvwxyz0123456789._+-") == ""
+	}
 	user, domain, _ := strings.Cut(text, "@")
 	return isPlain(user) && isPlain(domain) && !strings.HasPrefix(text, ".") && !strings.HasSuffix(text, ".")
 }

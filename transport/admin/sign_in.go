@@ -135,8 +135,9 @@ var (
 			limit(maxSignIn)
 	setPolicy    = declare("PUT /v1/sign-in/network", "set sign-in", "Set who may sign in to a network", SignIn.SetSignInPolicy).limit(maxSignIn)
 	setGroupRole = declare("PUT /v1/sign-in/role", "set role", "Give a group a role in the console; only on the unix socket", SignIn.SetGroupRole)
-	people       = plain("GET /v1/people", "list people", "Who has signed in, has a device or a token, or is blocked", SignIn.People).in("people")
-	barPerson    = declare("PUT /v1/people", "change person", "Block a person with all that they have, or unblock them", SignIn.BarPerson)
+	people       = plain("GET /v1/people", "list people", "Who has signed in, has a device or a token, or is blocked",
+		SignIn.People).in("people")
+	barPerson = declare("PUT /v1/people", "change person", "Block a person with all that they have, or unblock them", SignIn.BarPerson)
 
 	_ SignIn = (*Client)(nil)
 )

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -163,11 +164,8 @@ func blockedText(q *request, source admin.SignIn, p *admin.Person) string {
 		}
 		ended = append(ended, text)
 	}
-	if len(ended) > mostNamed {
-		ended = append(ended[:mostNamed], fmt.Sprint(len(ended)-mostNamed, " more"))
-	}
 	done := fmt.Sprintf("%s is blocked, with %s. Ended: %s", p.Name, plural(p.Devices, "device", "devices"),
-		strings.Join(append(ended, "all console logins"), ", "))
+		human.List(append(ended, "all console logins"), mostNamed))
 	if status, err := source.SignInStatus(q.Context()); p.Subject == "" && (err != nil || status.Provider != nil) {
 		const warning = "no account has this name, so the person could sign in under another. Disable them at the provider"
 		done = withWarnings(done, []string{warning})

@@ -39,13 +39,6 @@ var functions = template.FuncMap{
 	"dns": func(d admin.DNS) string {
 		return strings.TrimSpace(d.Domain + " " + strings.ReplaceAll(join(d.Servers), "\n", " "))
 	},
-	"tags": func(n *admin.Network, tags []admin.DeviceTag) string {
-		var all []string
-		for _, t := range tags {
-			all = append(all, n.TagText(t))
-		}
-		return strings.Join(all, " ")
-	},
 	"dict": func(pairs ...any) map[string]any {
 		m := map[string]any{}
 		for i := 0; i+1 < len(pairs); i += 2 {

@@ -107,7 +107,7 @@ func (r *Rejection) Error() string { return r.Text }
 // OnlyLocal refuses what would let an operator keep access after their certificate is revoked.
 func OnlyLocal(ctx context.Context) error {
 	if _, remote := admin.CallerOf(ctx); remote {
-		return admin.Refuse("", "this cannot be done from another machine", "run it on a member")
+		return admin.Refuse("", "this cannot be done from another machine", "run it on a server")
 	}
 	return nil
 }

@@ -217,7 +217,7 @@ func (c *children) addJoinTokens(s *fsm.State, isParent func(admin.Credential) b
 		if t.Used != 0 || t.EarlierUses > 0 {
 			c.listed = append(c.listed, admin.Child{
 				Kind: admin.ChildMember, ID: p.Key, Detail: "a machine has joined with this token, and got its secrets",
-				Command: "rootctl changes --by " + p.Key,
+				Command: "rootctl audit-log --by " + p.Key,
 			})
 		}
 	}

@@ -75,7 +75,7 @@ func (c *children) addDevices(kind string, devices []*network.Device) {
 	}
 	slices.SortStableFunc(devices, func(x, y *network.Device) int { return cmp.Compare(y.AuthorizedAt, x.AuthorizedAt) })
 	id, latest := devices[0].Network, time.UnixMilli(devices[0].AuthorizedAt).UTC()
-	command := []string{"rootctl network device deauthorize", id.String()}
+	command := []string{"rootctl network device block", id.String()}
 	for _, d := range devices[:min(len(devices), maxNamed)] {
 		command = append(command, d.Address.String())
 	}
@@ -102,7 +102,7 @@ func (c *children) addChanges(ctx context.Context, audit admin.ChangeFinder) err
 			detail += "; of " + subjects
 		}
 		quoted := "'" + strings.ReplaceAll(author, "'", `'\''`) + "'"
-		command := "rootctl changes --limit 0 --by " + quoted
+		command := "rootctl audit-log --limit 0 --by " + quoted
 		c.listed = append(c.listed, admin.Child{Kind: admin.ChildChanges, ID: author, Detail: detail, Command: command})
 	}
 	return nil

@@ -59,7 +59,7 @@ func TestCascadeOfAPublicNetwork(t *testing.T) {
 	setPublic("token ci", false)
 	setPublic("ann", true)
 	join(2)
-	const named = "authorizations: rootctl network device deauthorize home 0000000001"
+	const named = "authorizations: rootctl network device block home 0000000001"
 	r.checkCascade(named)
 	if n, _ := r.state().Networks.Network(home); !n.Public {
 		t.Error("the cascade has closed a network that an operator has made public")
@@ -89,14 +89,14 @@ func TestCascadeOfASignInRule(t *testing.T) {
 	allow("token ci", false, ann.Name, eve.Name) // the stranger stays in
 	allow("zoe", false, ann.Name, eve.Name, ben.Name)
 
-	r.checkCascade("sign-in-rule: revoked", "sign-ins: rootctl network device deauthorize home 0000000004")
+	r.checkCascade("sign-in-rule: revoked", "sign-ins: rootctl network device block home 0000000004")
 	rule := records.SignInPolicies.Get(r.records.Now(), home.String())
 	if got := fmt.Sprint(rule.Emails, rule.ForSeconds); got != "[ann@example.net ben@example.net] 3600" {
 		t.Errorf("the rule is now %s, want only the entries of the operator", got)
 	}
 
 	allow("zoe", false, eve.Name) // an operator adds the same entry again
-	r.checkCascade("sign-ins: rootctl network device deauthorize home 0000000004")
+	r.checkCascade("sign-ins: rootctl network device block home 0000000004")
 	r.must(r.signIn(eve, 3))
 }
 
@@ -110,7 +110,7 @@ func TestCascadeNamesOtherChanges(t *testing.T) {
 		{By: "token ci", ID: "1", Details: &admin.ChangeDetails{Objects: []admin.ChangedObject{policy}}},
 		{By: "token ci2", ID: "2"},
 	}
-	r.checkCascade("changes: rootctl changes --limit 0 --by 'token ci'")
+	r.checkCascade("changes: rootctl audit-log --limit 0 --by 'token ci'")
 	detail := must(r.Children(t.Context(), tokenCI))[0].Detail
 	if !strings.HasPrefix(detail, "1 ") || !strings.Contains(detail, "home: policy") {
 		t.Errorf("got %q, want one change of the policy of home", detail)

@@ -83,7 +83,7 @@ func TestDevicesOfATokenAreListedAfterWeeks(t *testing.T) {
 	}
 	want := []string{
 		"rootctl network invitation revoke home " + made.ID + " --cascade",
-		"rootctl network device deauthorize home 0000000002",
+		"rootctl network device block home 0000000002",
 	}
 	if diff := cmp.Diff(want, commands); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -47,7 +47,9 @@ type Profile struct {
 const OwnersLevel = 7
 
 // PersonHistories keep what must outlast the block of a person, and the revocation of their tokens.
-var PersonHistories = declare(Bookkeeping, Collection[PersonHistory]{Name: "people.history", Noun: "history of a person", Level: OwnersLevel})
+var PersonHistories = declare(Bookkeeping, Collection[PersonHistory]{
+	Name: "people.history", Noun: "history of a person", Level: OwnersLevel,
+})
 
 // PersonHistory is the history of a person. Its key is their name.
 type PersonHistory struct {

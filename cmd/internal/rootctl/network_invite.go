@@ -227,7 +227,7 @@ func newInvitationRevoke(e *env) *cobra.Command {
 			}
 			v := result.Revoked
 			err = e.print(v, nil, func() {
-				e.printf("invitation %s is %s; it has authorized %s: see rootctl changes\n", v.ID, v.State, plural(v.Used, "device", "devices"))
+				e.printf("invitation %s is %s; it has authorized %s: see rootctl audit-log\n", v.ID, v.State, plural(v.Used, "device", "devices"))
 				if v.Cascade != nil {
 					e.printf("what it has given ends for %s\n", plural(v.Cascade.Ended, "device", "devices"))
 				}

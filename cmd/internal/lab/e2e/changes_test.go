@@ -112,7 +112,7 @@ func TestWhatATokenHasOpenedEnds(t *testing.T) {
 	v.gets(http.StatusOK, "Signed in as", "POST /signin", form("for", "phone"))
 	v.gets(http.StatusOK, "You are in", "POST /signin/phone", deviceForm(phone, "network", home))
 
-	s.says("deauthorize "+home+" "+address, "api-token", "revoke", "ci", "--cascade")
+	s.says("device block "+home+" "+address, "api-token", "revoke", "ci", "--cascade")
 	if rule := s.ctl("sign-in", "status"); strings.Contains(rule, "eve@") || !strings.Contains(rule, "ann@") {
 		t.Errorf("after --cascade:\n%s", rule)
 	}

@@ -28,7 +28,8 @@ func TestOffboarding(t *testing.T) {
 	v.gets(http.StatusOK, "is in the network", "POST "+forAnn+"/redeem", deviceForm(all[0]))
 	s.refuses("2 addresses", "network", "device", "give", "home", "laptop", "ann@example.net, ben@example.net")
 	typed := []string{"__complete", "--data-dir", m.DataDir, "network", "invite", "home", "--owner", "a"}
-	if names, err := exec.CommandContext(t.Context(), s.bin.rootctl(), typed...).Output(); !strings.Contains(string(names), "ann@example.net") {
+	names, err := exec.CommandContext(t.Context(), s.bin.rootctl(), typed...).Output()
+	if !strings.Contains(string(names), "ann@example.net") {
 		t.Errorf("the shell completes %q: %v", names, err)
 	}
 
