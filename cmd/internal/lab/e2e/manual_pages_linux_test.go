@@ -224,7 +224,10 @@ var scenarios = map[string]scenario{
 		{"docs/backups.md", []step{
 			{
 				at: "sudo rootctl backup set", do: func(r *reader) { r.copyPrograms("fra1", "ams1", "tok1") },
-				before: `cp age-keygen /usr/local/bin; mkdir -p /backup /mnt/backup; mount -t tmpfs backup /mnt/backup; install -d -m 777 /mnt/backup/alice
+				// An overlay stands for the second disk, because rootd reports a store on a tmpfs.
+				before: `cp age-keygen /usr/local/bin; mkdir -p /backup /mnt/backup /run/disk/{empty,files,work}
+					mount -t overlay backup -o lowerdir=/run/disk/empty,upperdir=/run/disk/files,workdir=/run/disk/work /mnt/backup
+					install -d -m 777 /mnt/backup/alice
 					printf '[Service]\nReadWritePaths=/mnt/backup/alice\n' >/etc/systemd/system/rootd.service.d/backup.conf
 					rootctl init --cluster alice; rootctl network create home`,
 			},
