@@ -357,7 +357,7 @@ func TestServices(t *testing.T) {
 	}{
 		{url.Values{"do": {"add"}, "service": {" DNS "}}, "web at [10.20.0.1], DNS false, to [443=x/tcp@x]; dns at [], DNS true, to []; [] []"},
 		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5:443/tcp 80=10.0.0.6:81/udp"}}, "nas at [], DNS false, to [10.0.0.5:443/tcp 80=10.0.0.6:81/udp]; "},
-		{url.Values{"do": {"add"}, "service": {"nas"}}, "!where your servers reach the service"},
+		{url.Values{"do": {"add"}, "service": {"nas"}}, "!where servers reach the service"},
 		{url.Values{"do": {"add"}, "service": {"nas"}, "to": {"10.0.0.5"}}, "!the port is missing"},
 		{url.Values{"do": {"add"}, "service": {"web"}, "to": {"10.0.0.5:1"}}, "!service web already exists"},
 		{url.Values{"do": {"add"}, "service": {"dns"}, "address": {" 10.20.0.53 "}}, "dns at [10.20.0.53]"},

@@ -35,7 +35,7 @@ func TestUpstream(t *testing.T) {
 	web, l := serve(t, &guest{})
 	c := browser(t, web, l, admin.ConsoleLook)
 	for path, texts := range map[string][]string{
-		"/servers":            {"1<small> of 2 roots answer", "m2 speaks", "A root knows another key."},
+		"/servers":            {"1<small> of 2 roots answer", "Connected through m2", "A root knows another key."},
 		"/planet":             {"0000000008eac90a", "192.0.2.1:9993", "12 ms", "collision"},
 		"/devices/1000000001": {"Its server is m2: relayed by 778cde7190"},
 		"/networks/" + home.String() + "/devices/1000000001": {"m2, relayed by 778cde7190"},

@@ -14,14 +14,12 @@ import (
 )
 
 func newNetworkRules(e *env) *cobra.Command {
-	c := group("policy", "Show, set and test who reaches whom: the policy or the flow rules of a network",
+	return group("policy", "Show, set and test who reaches whom: the policy or the flow rules of a network",
 		"A network has a policy or rules. A policy is a text with one sentence in each line, and all else is dropped:\n\n"+
 			"  tag role is staff or guest\n  staff reaches printer on tcp/9100\n  everybody reaches dns\n"+
 			"  group=admins reach 192.168.7.0/24\n\n"+
 			"Rules are written in the language of ZeroTier's rules editor, or as JSON of the API of ZeroTier's controller.",
 		newRulesShow(e), newRulesSet(e), newRulesHistory(e), newRulesExplain(e))
-	c.Aliases = []string{"rules"}
-	return c
 }
 
 func newRulesShow(e *env) *cobra.Command {

@@ -25,7 +25,7 @@ func newRulesHistory(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history NETWORK",
 		Short: "List the changes of the policy or the rules of a network, the latest first",
-		Long: "history lists the changes whose texts the audit log has. rootctl changes ID shows both texts of one. " +
+		Long: "history lists the changes whose texts the audit log has. rootctl audit-log ID shows both texts of one. " +
 			"To undo a change, set the text from before it again.",
 		Example: "  rootctl network policy history home\n" +
 			"  rootctl network policy show home --before 3f9a1c2e77b0 | rootctl network policy set home -",

@@ -24,7 +24,7 @@ func TestParseTraffic(t *testing.T) {
 }
 
 func TestNamesOfPorts(t *testing.T) {
-	acl, err := policy.Load("ports print is tcp/631, tcp/9100\nports voice is udp/5060", policy.Level, new(policy.Network))
+	acl, err := policy.Load("ports print is tcp/631, tcp/9100\nports voice is udp/5060\na reaches b", policy.Level, new(policy.Network))
 	if err != nil {
 		t.Fatal(err)
 	}
