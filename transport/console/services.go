@@ -36,7 +36,7 @@ func addService(q *request, n *admin.Network) (string, error) {
 		return "", badInput(err)
 	}
 	if s.DNS = len(s.Forwards) == 0; s.DNS && s.Name != "dns" {
-		why := errors.New("write where servers reach the service, such as 10.0.0.5:443; only a service called dns needs no target")
+		why := errors.New("write where your servers reach the service, such as 10.0.0.5:443; only a service called dns needs no target")
 		return "", badInput(inField("to", why))
 	}
 	if _, ok := n.Service(s.Name); ok {

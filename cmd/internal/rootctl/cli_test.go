@@ -99,10 +99,10 @@ func TestCommandReference(t *testing.T) {
 	var walk func(c *cobra.Command) (below []string)
 	walk = func(c *cobra.Command) (below []string) {
 		for _, child := range c.Commands() {
-			names := walk(child)
-			if child.Hidden {
+			if child.Hidden { // a former name: its commands are checked under the present one
 				continue
 			}
+			names := walk(child)
 			if !child.HasSubCommands() || child.Example != "" {
 				names = append(names, "")
 			}

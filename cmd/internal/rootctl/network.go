@@ -15,7 +15,7 @@ import (
 )
 
 func newNetwork(e *env) *cobra.Command {
-	return group("network", "Create and manage virtual networks",
+	c := group("network", "Create and manage virtual networks",
 		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every server answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
 		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
@@ -26,6 +26,8 @@ func newNetwork(e *env) *cobra.Command {
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
 		e.changingBelow(newNetworkRecord(e), "add", "remove"),
 	)
+	addFormer(c, map[string]*cobra.Command{"rules": e.changingBelow(newNetworkRules(e), "set")})
+	return c
 }
 
 type networkCreateOptions struct {
