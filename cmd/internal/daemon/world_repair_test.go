@@ -116,7 +116,7 @@ func TestTwoThatDiffer(t *testing.T) {
 		time.Sleep(time.Minute)
 		for _, h := range w.hosts {
 			c := h.running().cluster
-			if differs := fmt.Sprint(c.Consistency.ListProblems()); !strings.Contains(differs, "rootctl server demote") || c.Fenced() {
+			if differs := fmt.Sprint(c.Consistency.ListProblems()); !strings.Contains(differs, "rootctl member demote") || c.Fenced() {
 				w.Fatalf("%s: fenced %v, problem %q", h.name, c.Fenced(), differs)
 			}
 		}
