@@ -29,7 +29,9 @@ func newPerson(e *env) *cobra.Command {
 	}
 	const long = "A person is an e-mail address, in whichever form you type or paste it. Their devices, invitations and API tokens have it " +
 		"as their --owner. Their operator certificates and console links have it as their name."
-	return group("person", "List, show and block people", long, list, newPersonShow(e), newPersonBlock(e), newPersonUnblock(e))
+	c := group("person", "List, show and block people", long, list, newPersonShow(e), newPersonBlock(e), newPersonUnblock(e))
+	addFormer(c, map[string]*cobra.Command{"shut-out": newPersonBlock(e), "readmit": newPersonUnblock(e)})
+	return c
 }
 
 // completePeople suggests the people who are blocked, or those who are not.
@@ -106,9 +108,8 @@ func newPersonBlock(e *env) *cobra.Command {
 	q := admin.PersonChange{Barred: true}
 	var cascade bool
 	c := &cobra.Command{
-		Use:     "block PERSON",
-		Aliases: []string{"shut-out"},
-		Short:   "Block a person, and end their devices, invitations, tokens and logins",
+		Use:   "block PERSON",
+		Short: "Block a person, and end their devices, invitations, tokens and logins",
 		Long: "block blocks the devices of a person in all networks. It revokes their API tokens and operator certificates, the open " +
 			"invitations for them, and the open invitations and join tokens that they have made. It ends their console logins, and refuses " +
 			"their sign-ins, also if they have not signed in yet.\n\n" +
@@ -161,9 +162,8 @@ func (e *env) printBlocked(ctx context.Context, p *admin.Person) {
 
 func newPersonUnblock(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:     "unblock PERSON",
-		Aliases: []string{"readmit"},
-		Short:   "Let a person sign in again, and get devices, invitations and tokens",
+		Use:   "unblock PERSON",
+		Short: "Let a person sign in again, and get devices, invitations and tokens",
 		Long: "unblock ends the block of the person, and nothing else. Their devices stay blocked, because some may be lost: " +
 			"it prints the command that authorizes them. Revoked invitations, tokens, certificates and logins do not come back.",
 		Example:           "  rootctl person unblock ben@example.net",
