@@ -46,9 +46,11 @@ type Profile struct {
 // the token of a blocked person, and take such an invitation for an ordinary one.
 const OwnersLevel = 7
 
-// PersonHistories keep what must outlast the block of a person, and the revocation of their tokens.
-var PersonHistories = declare(Bookkeeping, Collection[PersonHistory]{
-	Name: "people.history", Noun: "history of a person", Level: OwnersLevel,
+// PersonHistories keep what must outlast the block of a person, and the revocation of their tokens. They stay,
+// because a restore must not revive a login.
+var PersonHistories = declare(Stays, Collection[PersonHistory]{
+	Name: "people.history", Noun: "history of a person", Level: OwnersLevel, Audit: AuditNothing,
+	Describe: func(*PersonHistory) string { return "ended logins and tokens" },
 })
 
 // PersonHistory is the history of a person. Its key is their name.
