@@ -26,6 +26,9 @@ const (
 	censusEvery       = time.Second
 	// heardWithin is twice the time between two packets to an idle device from the member that gets its keepalives.
 	heardWithin = 30 * time.Second
+	// spareHeardWithin is for the root that a device does not relay through. Its member sends an ECHO after 25 s without a packet of the
+	// device, and a subscription gets no answer. A client ranks a root lower only after 61 s of silence.
+	spareHeardWithin = 60 * time.Second
 	// arrivalsEachSecond is the rate at which the crowd starts.
 	arrivalsEachSecond = 10_000
 )
@@ -152,13 +155,17 @@ type workingMembers []workingMember
 func (all workingMembers) memberOf(device *client.Client, root vl1.Address, now int64) *host {
 	at, heard := device.Route(root, now)
 	previous := at.Addr().Prev() // see ReplaceEndpoint
+	within := heardWithin
+	if root != device.Upstream(now) {
+		within = spareHeardWithin
+	}
 	for _, m := range all {
 		isThere := at.Addr() == m.v4 || previous == m.v4
 		if !isThere || at.Port() != clientPort {
 			continue
 		}
 		// A member keeps the path to one socket of a client open, and that need not be the one from which the client sends.
-		if since := max(m.sinceMs, now-heardWithin.Milliseconds()); heard >= since || device.Heard(at) >= since {
+		if since := max(m.sinceMs, now-within.Milliseconds()); heard >= since || device.Heard(at) >= since {
 			return m.host
 		}
 	}
