@@ -291,8 +291,8 @@ func TestRefused(t *testing.T) {
 		{"group-readable CA key", chmod("ca.key", 0o640), datadir.ErrPermission, "ca.key: holds a secret", "chmod 600 "},
 		{"group-readable node key", chmod("node.key", 0o640), datadir.ErrPermission, "node.key: holds a secret", "chmod 600 "},
 		{"garbage CA key", write("ca.key", "x", 0o600), datadir.ErrBroken, "ca.key: ", "backup"},
-		{"garbage CA", write("ca.pem", "x", 0o644), datadir.ErrBroken, "ca.pem: ", "another member"},
-		{"no CA", remove("ca.pem"), datadir.ErrBroken, "ca.pem: is missing", "another member"},
+		{"garbage CA", write("ca.pem", "x", 0o644), datadir.ErrBroken, "ca.pem: ", "another server"},
+		{"no CA", remove("ca.pem"), datadir.ErrBroken, "ca.pem: is missing", "another server"},
 		{"no node key", remove("node.key"), datadir.ErrBroken, "node.key: is missing", "backup"},
 		{"no certificate", remove("node.pem"), datadir.ErrBroken, "node.pem: is missing", "backup"},
 		{"another member's key", swap("node.key"), datadir.ErrBroken, "node.pem: ", "backup"},
@@ -348,7 +348,7 @@ func TestCreateRefused(t *testing.T) {
 		change func(*datadir.Options)
 		want   string
 	}{
-		{"no name", func(o *datadir.Options) { o.Name = "" }, "no member name"},
+		{"no name", func(o *datadir.Options) { o.Name = "" }, "no server name"},
 		{"no endpoint", func(o *datadir.Options) { o.Endpoints = nil }, "no endpoint"},
 		{"33 endpoints", func(o *datadir.Options) {
 			o.Endpoints = make([]netip.AddrPort, 33)

@@ -3,19 +3,19 @@ package problem
 // Problems between devices and the members.
 var (
 	EndpointUnreached = declare(Kind{
-		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a member",
+		Code: "endpoint-unreached", Severity: Critical, Title: "Devices cannot reach a server",
 		Fix:  "Open the UDP port in the firewalls of the machine and of its provider.",
-		Page: "members.md#a-member-that-devices-cannot-reach", Group: "unreached",
+		Page: "servers.md#a-server-that-devices-cannot-reach", Group: "unreached",
 	})
 	EndpointFiltered = declare(Kind{
 		Code: "endpoint-filtered", Severity: Warning, Title: "An endpoint answers only known devices",
 		Fix:  "Open the UDP port to all addresses.",
-		Page: "members.md#a-member-that-devices-cannot-reach",
+		Page: "servers.md#a-server-that-devices-cannot-reach",
 	})
 	EndpointDeserted = declare(Kind{
 		Code: "endpoint-deserted", Severity: Warning, Title: "All devices at an endpoint fell silent",
 		Fix:  "If the devices are online, open the UDP port in the firewall.",
-		Page: "members.md#a-member-that-devices-cannot-reach", Local: true,
+		Page: "servers.md#a-server-that-devices-cannot-reach", Local: true,
 	})
 	EndpointDropped = declare(Kind{
 		Code: "endpoint-dropped", Severity: Warning, Title: "A dropped endpoint still has devices",
@@ -23,39 +23,39 @@ var (
 		Page: "planet.md#drop-an-endpoint", Local: true,
 	})
 	EndpointUnserved = declare(Kind{
-		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this member",
+		Code: "endpoint-unserved", Severity: Warning, Title: "No socket serves an address of this server",
 		Fix:  "Correct listen or cluster.listen, and restart rootd.",
-		Page: "addresses.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md#ipv4-and-ipv6", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	AddressLost = declare(Kind{
 		Code: "address-lost", Severity: Warning, Title: "This machine has lost the address of an endpoint",
 		Fix:  "Restore the address, or set endpoints and publish the planet.",
-		Page: "addresses.md#when-the-address-changes", Local: true, Fields: StatusProblems,
+		Page: "ports.md#when-the-address-changes", Local: true, Fields: StatusProblems,
 	})
 	ListenAddressMissing = declare(Kind{
 		Code: "listen-address-missing", Severity: Warning, Title: "No interface has a listen address",
 		Fix:  "Add the address to an interface, or listen on 0.0.0.0.",
-		Page: "addresses.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
+		Page: "ports.md#behind-a-nat", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	CannotRelay = declare(Kind{
-		Code: "cannot-relay", Severity: Warning, Title: "This member cannot relay to all devices",
+		Code: "cannot-relay", Severity: Warning, Title: "This server cannot relay to all devices",
 		Fix:  "Check its network and its firewall.",
 		Page: "steering.md#when-one-path-breaks", Local: true,
 		PartOf: []*Kind{NoLeader},
 	})
 	MemberOverloaded = declare(Kind{
-		Code: "member-overloaded", Severity: Warning, Title: "This member cannot keep up with its packets",
-		Fix:  "Give it more CPU time, or add a member.",
+		Code: "member-overloaded", Severity: Warning, Title: "This server cannot keep up with its packets",
+		Fix:  "Give it more CPU time, or add a server.",
 		Page: "scaling.md#when-a-member-is-overloaded", Local: true, WithoutState: true,
 	})
 	StandbysMissing = declare(Kind{
 		Code: "standbys-missing", Severity: Warning, Title: "Many devices would fail over slowly",
-		Fix:  "Raise peers.max_sessions at the other members, check that devices reach them, or add a second cluster.",
+		Fix:  "Raise peers.max_sessions at the other servers, check that devices reach them, or add a second cluster.",
 		Page: "scaling.md#several-servers", Local: true,
 	})
 	NoHeadroom = declare(Kind{
-		Code: "no-headroom", Severity: Warning, Title: "The other members could not carry the busiest one",
-		Fix:  "Add a member, or give the members more cores.",
+		Code: "no-headroom", Severity: Warning, Title: "The other servers could not carry the busiest one",
+		Fix:  "Add a server, or give the servers more cores.",
 		Page: "scaling.md#several-servers",
 	})
 	DeviceTableFull = declare(Kind{
@@ -78,18 +78,18 @@ var (
 		Page: "planet.md#make-it", Fields: StatusProblems,
 	})
 	PlanetLacksMember = declare(Kind{
-		Code: "planet-lacks-member", Severity: Warning, Title: "The planet lacks this member",
+		Code: "planet-lacks-member", Severity: Warning, Title: "The planet lacks this server",
 		Fix:  "Prepare, sign and publish a new planet with rootctl planet.",
 		Page: "planet.md#change-it", Local: true, Fields: StatusProblems,
 	})
 	PlanetKeyMissing = declare(Kind{
 		Code: "planet-key-missing", Severity: Warning, Title: "The key that signs the planet is missing",
-		Fix:  "Copy planet.key back from another member or from a backup.",
+		Fix:  "Copy planet.key back from another server or from a backup.",
 		Page: "planet.md#keep-the-key", Local: true, WithoutState: true, Fields: StatusProblems,
 	})
 	PlanetKeyUnsaved = declare(Kind{
 		Code: "planet-key-unsaved", Severity: Warning, Title: "No backup has the key that signs the planet",
-		Fix:  "Make a backup with secrets on a member that has the key. rootctl planet key status shows the last one.",
+		Fix:  "Make a backup with secrets on a server that has the key. rootctl planet key status shows the last one.",
 		Page: "planet.md#keep-the-key", Group: "planet-key",
 	})
 )

@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -25,11 +24,38 @@ const (
 	limitLogEvery  = 10 * time.Second
 )
 
+// limitNames are the subjects of the problems. A webhook shows them when a problem has ended.
+var limitNames = map[packetpath.Limit]string{
+	packetpath.LimitNewIdentities:   "new devices",
+	packetpath.LimitValidationQueue: "queue of new devices",
+	packetpath.LimitRekeys:          "returning devices",
+	packetpath.LimitRekeyQueue:      "queue of returning devices",
+	packetpath.LimitSessions:        "sessions",
+	packetpath.LimitFragments:       "fragments",
+	packetpath.LimitHellos:          "HELLOs",
+	packetpath.LimitWhois:           "WHOIS requests",
+	packetpath.LimitEchoes:          "ECHOs",
+	packetpath.LimitGathers:         "multicast lookups",
+	packetpath.LimitGroups:          "multicast groups of a device",
+	packetpath.LimitSubscriptions:   "multicast groups of all devices",
+	packetpath.LimitConfigRequests:  "requests for configurations",
+	packetpath.LimitIntroductions:   "RENDEZVOUS",
+	packetpath.LimitRelayFrom:       "relayed traffic from a device",
+	packetpath.LimitRelayTo:         "relayed traffic to a device",
+	packetpath.LimitTCPClients:      "TCP connections of devices",
+	packetpath.LimitTCPBrowsers:     "portal connections of one address",
+	packetpath.LimitTCPTotal:        "all TCP connections",
+	packetpath.LimitTCPPackets:      "packets over TCP",
+	packetpath.LimitTCPQueue:        "queue of TCP devices",
+	packetpath.LimitPageConnections: "all portal connections",
+	packetpath.LimitPageRequests:    "portal requests",
+}
+
 func describeLimit(limit packetpath.Limit) limitText {
 	const fixed = "this limit has no setting"
-	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a member, or raise peers.max_sessions"
+	const sessionsHint = "strangers give way first; close the root with rootctl access, add memory or a server, or raise peers.max_sessions"
 	const scanHint = "the device scans a network, or contacts thousands of devices; if that is intended, raise "
-	const subscriptionsHint = "the table of all devices is full; close the root with rootctl access, or add memory or a member"
+	const subscriptionsHint = "the table of all devices is full; close the root with rootctl access, or add memory or a server"
 	return map[packetpath.Limit]limitText{
 		packetpath.LimitNewIdentities:   {"too many new devices from", "raise limits.new_identity_rate and limits.new_identity_burst", false},
 		packetpath.LimitValidationQueue: {"too many new devices wait for validation, among them from", "raise limits.validation_workers or limits.validation_queue", false},
@@ -49,10 +75,10 @@ func describeLimit(limit packetpath.Limit) limitText {
 		packetpath.LimitRelayTo:         {"too much relayed traffic to", "raise relay.destination_rate, or guest_relay_rate for a device without a network", true},
 		packetpath.LimitTCPClients:      {"too many TCP connections of devices from", "raise tcp.connections", false},
 		packetpath.LimitTCPBrowsers:     {"too many connections to the portal from", "raise tcp.page_connections", false},
-		packetpath.LimitTCPTotal:        {"no room at this member for TCP connections from", "raise LimitNOFILE of the service, or add a member", false},
+		packetpath.LimitTCPTotal:        {"no room at this server for TCP connections from", "raise LimitNOFILE of the service, or add a server", false},
 		packetpath.LimitTCPPackets:      {"too many packets over TCP from", "raise tcp.packet_rate", true},
 		packetpath.LimitTCPQueue:        {"too much data waits for slow TCP devices at", "raise tcp.queue", true},
-		packetpath.LimitPageConnections: {"no room at this member for connections to the portal from", fixed, false},
+		packetpath.LimitPageConnections: {"no room at this server for connections to the portal from", fixed, false},
 		packetpath.LimitPageRequests:    {"too many requests or wrong secrets at the portal from", fixed, false},
 	}[limit]
 }
@@ -86,8 +112,8 @@ func (m *member) limitHits() []packetpath.LimitHit {
 // limitProblems returns a problem for each of these limits.
 func (m *member) limitProblems() (all []problem.Problem) {
 	for _, hit := range m.limitHits() {
-		all = append(all, problem.LimitReached.Newf(fmt.Sprint(hit.Limit),
-			"member %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
+		all = append(all, problem.LimitReached.Newf(limitNames[hit.Limit],
+			"server %s reached a limit in the last minute: %s; %s", m.cluster.Name(), limitReason(hit), describeLimit(hit.Limit).hint))
 	}
 	return all
 }
