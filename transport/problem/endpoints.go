@@ -46,7 +46,7 @@ var (
 	MemberOverloaded = declare(Kind{
 		Code: "member-overloaded", Severity: Warning, Title: "This server cannot keep up with its packets",
 		Fix:  "Give it more CPU time, or add a server.",
-		Page: "scaling.md#when-a-member-is-overloaded", Local: true, WithoutState: true,
+		Page: "scaling.md#when-a-server-is-overloaded", Local: true, WithoutState: true,
 	})
 	StandbysMissing = declare(Kind{
 		Code: "standbys-missing", Severity: Warning, Title: "Many devices would fail over slowly",

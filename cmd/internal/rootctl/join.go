@@ -21,7 +21,6 @@ import (
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
 const defaultClusterPort = 9995
@@ -499,80 +498,3 @@ func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	return n
 }
 
-const (
-	joinPollEvery = 300 * time.Millisecond
-	joinPollLimit = 5 * time.Second // timeout of one request
-)
-
-// awaitMember waits until the member has caught up with the log and is a voter, or a standby if there are enough voters. It returns the
-// last state.
-func (e *env) awaitMember(ctx context.Context, limit time.Duration, d *datadir.Dir) (string, error) {
-	whole, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	line := e.newStatusLine()
-	defer line.done()
-	for {
-		state, ready, err := joinProgress(whole, e.rootd(), uint16(d.Meta.Member), d.Meta.Cluster)
-		if err != nil || ready {
-			return state, err
-		}
-		line.set(state)
-		if wait.For(whole, joinPollEvery) {
-			continue
-		}
-		if ctx.Err() != nil {
-			return state, &userError{what: "stopped waiting", err: errors.New(state), hint: "the server continues in the background; run the same command again, or rootctl server list"}
-		}
-		return state, &userError{what: fmt.Sprintf("not ready after %s", limit), err: errors.New(state), hint: "the server continues in the background; see journalctl -u rootd and rootctl server list"}
-	}
-}
-
-// joinProgress checks the progress of the local member once. An error means that further waiting is useless.
-func joinProgress(ctx context.Context, c *admin.Client, id uint16, cluster string) (state string, ready bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, joinPollLimit)
-	defer cancel()
-	m, err := c.Members(ctx)
-	if errors.Is(err, admin.ErrNotFound) {
-		return "", false, &userError{err: err, hint: "this rootd is too old for clusters: install the version of this rootctl"}
-	}
-	if errors.Is(err, admin.ErrUnavailable) {
-		return "waiting to hear from the leader", false, nil
-	}
-	if err != nil {
-		return "waiting for rootd to start", false, nil //nolint:nilerr // rootd may still start
-	}
-	if m.Cluster != cluster {
-		return "", false, &userError{what: fmt.Sprintf("the running rootd belongs to cluster %s, the data directory to %s", m.Cluster, cluster), hint: "check --socket and --data-dir"}
-	}
-	voters := 0
-	var self *admin.Member
-	for i, o := range m.Members {
-		if o.Role == admin.RoleLeader || o.Role == admin.RoleVoter {
-			voters++
-		}
-		if o.ID == id {
-			self = &m.Members[i]
-		}
-	}
-	for _, f := range m.Removed {
-		if f.ID == id {
-			return "", false, &userError{what: fmt.Sprintf("server %s was removed from the cluster at %s", f.Name, stamp(f.At)), hint: "to join again: stop rootd, move the data directory away, and use a new token"}
-		}
-	}
-	switch {
-	case self == nil || m.Leader == "":
-		return "waiting to hear from the leader", false, nil
-	case self.Status != admin.StatusUp:
-		return "starting (" + self.Status + ")", false, nil
-	case self.Role == admin.RoleLeader, self.Role == admin.RoleVoter:
-		return "a voter, up to date", true, nil
-	case self.AppliedIndex == 0 || self.Lag > caughtUp:
-		return fmt.Sprintf("catching up: %s entries applied, %s to go", count(self.AppliedIndex), count(self.Lag)), false, nil
-	case m.MaxVoters > 0 && voters >= m.MaxVoters:
-		return fmt.Sprintf("standing by, up to date: %d servers vote already", voters), true, nil
-	}
-	return "caught up, waiting to be promoted", false, nil
-}
-
-// caughtUp is the largest lag, in log entries, of a member that counts as up to date.
-const caughtUp = 250
