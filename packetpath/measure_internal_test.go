@@ -98,11 +98,13 @@ func TestAMemberThatIsBehindDoesNotMeasure(t *testing.T) {
 		t.Errorf("%d measurements have begun; the peer is moved by a guess: %t", len(c.runs), guess)
 	}
 	c.w.now += 10_000
-	if c.measureIfDue(s.fsm.View().State(), peer, rec, false); len(c.runs) != 1 {
+	c.measureIfDue(s.fsm.View().State(), peer, rec, false)
+	if len(c.runs) != 1 {
 		t.Fatalf("%d measurements have begun after the member has caught up, want 1", len(c.runs))
 	}
 	c.w.root.pacer.Adjust(pace.Load{Fill: 1}, c.w.now)
-	if c.w.measured(peer, peer.v4.Load(), 900); len(c.w.root.samples) > 0 {
+	c.w.measured(peer, peer.v4.Load(), 900)
+	if len(c.w.root.samples) > 0 {
 		t.Error("the time in the member's own queue counts as a round trip")
 	}
 }

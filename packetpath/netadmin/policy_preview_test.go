@@ -19,9 +19,17 @@ import (
 type firmDevice struct{ name, role, owner string }
 
 var smallFirm = []firmDevice{
-	{"ann-pc", "staff", "ann"}, {"ann-phone", "staff", "ann"}, {"bob-pc", "staff", "bob"}, {"bob-phone", "", "bob"},
-	{"cy-pc", "staff", "cy"}, {"cy-tablet", "guest", "cy"}, {"dee-pc", "staff", "dee"}, {"visitor1", "guest", ""},
-	{"visitor2", "guest", ""}, {"printer", "", ""}, {"nas", "", ""},
+	{"ann-pc", "staff", "ann"},
+	{"ann-phone", "staff", "ann"},
+	{"bob-pc", "staff", "bob"},
+	{"bob-phone", "", "bob"},
+	{"cy-pc", "staff", "cy"},
+	{"cy-tablet", "guest", "cy"},
+	{"dee-pc", "staff", "dee"},
+	{"visitor1", "guest", ""},
+	{"visitor2", "guest", ""},
+	{"printer", "", ""},
+	{"nas", "", ""},
 }
 
 const firmWords = "tag role is staff or guest\ngroup admins is ann@x.net, bob@x.net\n"

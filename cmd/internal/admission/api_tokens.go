@@ -46,7 +46,8 @@ func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) 
 		Name: q.Name, Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTokenTTL)).Round(time.Second), Rights: q.Rights,
 	}}
 	return made, a.records.Edit(ctx, "create API token", func(tx *records.Tx) (err error) {
-		if made.Owner, err = findTokenOwner(tx, q.Owner); err != nil {
+		made.Owner, err = findTokenOwner(tx, q.Owner)
+		if err != nil {
 			return err
 		}
 		admin.Expect(ctx, made)
@@ -92,7 +93,8 @@ func (a *Service) GiveAPIToken(ctx context.Context, q *admin.APITokenOwner) (giv
 			if t.Name != q.Name {
 				continue
 			}
-			if t.Owner, err = findTokenOwner(tx, q.Owner); err != nil {
+			t.Owner, err = findTokenOwner(tx, q.Owner)
+			if err != nil {
 				return err
 			}
 			given = &t.APIToken

@@ -181,7 +181,8 @@ func TestTokenThatIsMadeDuringABlockEnds(t *testing.T) {
 	r := newRig(t, records.OwnersLevel)
 	var secret string
 	r.log.Overtake = func() { secret = r.token("ann", "ann@example.net") }
-	if r.bar("ann@example.net"); r.TokenOf(secret) != nil {
+	r.bar("ann@example.net")
+	if r.TokenOf(secret) != nil {
 		t.Error("a token that has overtaken the block works")
 	}
 	r.log.Overtake = func() { r.bar("ben@example.net") }
@@ -197,7 +198,8 @@ func TestTokenFollowsARenamedAccount(t *testing.T) {
 	r.must(r.signIn(person("1", "old@example.net"), 1))
 	secret := r.token("ann", "old@example.net")
 	r.must(r.signIn(person("1", "new@example.net"), 1))
-	if r.bar("new@example.net"); r.TokenOf(secret) != nil {
+	r.bar("new@example.net")
+	if r.TokenOf(secret) != nil {
 		t.Error("the token with the former address works")
 	}
 }

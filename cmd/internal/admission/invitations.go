@@ -49,7 +49,7 @@ func stateOf(s *fsm.State, v *records.Invitation, now time.Time) string {
 		return admin.InvitationRevoked
 	}
 	if v.Replaces != 0 {
-		if _, err := replacedBy(s, v, now); err != nil {
+		if err := checkReplaced(s, v, now); err != nil {
 			return admin.InvitationObsolete
 		}
 	}
@@ -155,7 +155,8 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
 		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), ttl)).Round(time.Second),
 	}
-	if v.Owner, err = admin.ParsePerson(v.Owner); err != nil {
+	v.Owner, err = admin.ParsePerson(v.Owner)
+	if err != nil {
 		return nil, err
 	}
 	decide := func(tx *records.Tx) error {

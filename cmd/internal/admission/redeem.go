@@ -67,7 +67,7 @@ func (a *Service) Invitation(code string) (*records.Invitation, error) {
 	s := a.state()
 	v, err := usable(records.In(s), code, a.now())
 	if err == nil && stateOf(s, v, a.now()) == admin.InvitationObsolete {
-		_, err = replacedBy(s, v, a.now())
+		err = checkReplaced(s, v, a.now())
 	}
 	return v, err
 }

@@ -113,8 +113,8 @@ func replacementNotes(s *fsm.State, n *network.Network, v *records.Invitation) (
 	return notes
 }
 
-// replacedBy returns the device that an invitation replaces, or why the invitation is obsolete.
-func replacedBy(s *fsm.State, v *records.Invitation, now time.Time) (*network.Device, error) {
+// checkReplaced returns why an invitation that replaces a device is obsolete, or nil.
+func checkReplaced(s *fsm.State, v *records.Invitation, now time.Time) error {
 	n, exists := s.Networks.Network(v.Network)
 	old, known := s.Networks.Device(v.Network, v.Replaces)
 	isSetUp := func(target netip.Prefix) bool { return slices.Contains(v.GatewayTo, target) }
@@ -130,11 +130,11 @@ func replacedBy(s *fsm.State, v *records.Invitation, now time.Time) (*network.De
 		change = "has another route now"
 	default:
 		if why, _ := whyIrreplaceable(s, n.Network, old, now); why == "" {
-			return old, nil
+			return nil
 		}
 		change = "can no longer be replaced"
 	}
-	return nil, &Rejection{http.StatusGone, "The device that this invitation replaces " + change + ". Ask for a new invitation."}
+	return &Rejection{http.StatusGone, "The device that this invitation replaces " + change + ". Ask for a new invitation."}
 }
 
 // mayReplace is [mayUse] for a replacement. The holder of the invitation can name any device, so it takes only one without settings.
@@ -152,7 +152,7 @@ func mayReplace(s *fsm.State, v *records.Invitation, address vl1.Address, now ti
 		const text = "The network knows this device already, so it cannot replace another one. Ask an operator to forget it first."
 		return nil, &Rejection{http.StatusConflict, text}
 	}
-	_, err = replacedBy(s, v, now)
+	err = checkReplaced(s, v, now)
 	return d, err
 }
 

@@ -179,7 +179,8 @@ func (e *env) planAndJoin(ctx context.Context, o *joinOptions, token *join.Token
 		}
 	}
 	isProbed := !o.force && !o.yes && e.terminal()
-	if r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, isProbed); err != nil {
+	r.Endpoints, err = e.newMemberAddresses(&r.Name, &r.Address, o.endpoints, seenAs, &o.second, isProbed)
+	if err != nil {
 		return nil, err
 	}
 	if r.Return && o.name == "" {
@@ -497,4 +498,3 @@ func planDelta(e *env, r *join.Options, p *join.Plan) *admin.NextPlanet {
 	}
 	return n
 }
-
