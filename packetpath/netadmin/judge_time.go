@@ -54,6 +54,45 @@ func gainsByRules(set *network.Set, n *network.Entry, was, is *network.Device) b
 	return len(found.Gains) > 0 || (!found.Complete && reach.MayWidenRules(n.Network, was, is))
 }
 
+// extendInvitedStays moves the end of an invitation's grant when an operator moves the end of the access that it has given. Under a policy,
+// a guest without its tag reaches nothing. A grant that was to end before the access keeps its end.
+func (r *review) extendInvitedStays() guard.Finding {
+	var a amendment
+	for c, d := range r.devices {
+		movesEnd := d.staysIn() && d.hasNewGrant() && d.was.Until != 0 && d.is.Until != d.was.Until
+		if !r.comesBy(guard.Command) || !movesEnd || c.n.Policy == "" {
+			continue
+		}
+		var kept []vl2.Tag
+		grants := d.is.Reasons()
+		for i := range grants {
+			if g := &grants[i]; g.Kind == network.FromInvitation && g.Until == d.was.Until && len(g.Tags) > 0 {
+				g.Until, kept = d.is.Until, append(kept, g.Tags...)
+			}
+		}
+		if len(kept) > 0 {
+			a.set(d.is.WithGrants(grants), network.DeviceGrants)
+			a.tell("tag-kept", d.is, "keeps the tag %s of its invitation for as long as its access", c.n.TagsText(kept))
+		}
+	}
+	return a.finding()
+}
+
+// tellEndedTags names the tags that a device does not get back with its access. They may have been ended for safety.
+func (r *review) tellEndedTags() guard.Finding {
+	var a amendment
+	for c, d := range r.devices {
+		if !r.namesDevices() || c.n.Policy == "" || !d.admits() || d.was == nil || d.was.Ended == nil {
+			continue
+		}
+		if lost := absent(d.is.Tags, d.was.Ended.LastTags, func(a, b vl2.Tag) bool { return a.ID == b.ID }); len(lost) > 0 {
+			const text = "does not get back the tag %s, which has ended with its access; set it again if the device needs it"
+			a.tell("tag-ended", d.is, text, c.n.TagsText(lost))
+		}
+	}
+	return guard.Finding{Effects: a.effects}
+}
+
 // extendLimitingTags makes the tags that limit a device last as long as the access that an operator gives it. That includes those that
 // have ended with its last access.
 func (r *review) extendLimitingTags() guard.Finding {

@@ -56,6 +56,45 @@ func (h *history) bringBack(a vl1.Address) error {
 	return h.Redeem(h.ctx, path.Base(made.Link), Applicant{Address: a})
 }
 
+func TestGuestWhoStaysLongerKeepsItsRights(t *testing.T) {
+	for name, c := range map[string]struct {
+		earlier  uint32        // seconds of an access from before the invitation
+		waits    time.Duration // before the stay is extended
+		isKept   bool
+		wantTold string
+	}{
+		"in time":                 {0, 0, true, "keeps the tag role=guest"},
+		"after its end":           {0, 150 * time.Second, false, "does not get back the tag role=guest"},
+		"tagged for part of stay": {3000, 0, false, ""},
+	} {
+		withPolicy(t, "guests reach nas on tcp/1\n", func(t *testing.T, h *history) {
+			invite := func(terms admin.InvitationTerms) {
+				made := must(h.Invite(h.operator(), &admin.InvitationRequest{Network: h.id, InvitationTerms: terms}))
+				must(0, h.redeemAs(path.Base(made.Link), laptop))
+			}
+			pass := func(d time.Duration) {
+				passInBubble(d)
+				if ends := h.dueEnds(); len(ends) > 0 {
+					must(h.log.Change(guard.By(h.ctx, guard.Timer), "end", fsm.Devices{DeviceChanges: ends}))
+				}
+			}
+			if c.earlier != 0 {
+				invite(admin.InvitationTerms{ForSeconds: c.earlier})
+			}
+			invite(admin.InvitationTerms{ForSeconds: 100, Tags: []admin.DeviceTag{h.role("guest")}})
+			pass(c.waits)
+			longer := authorizedAs(laptop, "")
+			longer.ForSeconds, longer.Set = 5000, []string{"authorized", "for_seconds"}
+			changed := must(h.networks.ChangeDevices(h.operator(), &admin.DeviceChanges{Network: h.id, Devices: []admin.DeviceChange{longer}}))
+			pass(1000 * time.Second)
+			told := strings.Join(changed[0].Warnings, "; ")
+			if !h.stored(laptop).Authorized || h.reachesNAS(laptop) != c.isKept || !strings.Contains(told, c.wantTold) {
+				t.Errorf("%s: the device has the grants %+v, and the warnings are %q", name, h.stored(laptop).Grants, told)
+			}
+		})
+	}
+}
+
 func TestReturningDeviceKeepsItsException(t *testing.T) {
 	const text = "everybody except kiosk reaches nas on tcp/1\n"
 	withPolicy(t, text, func(t *testing.T, h *history) {
