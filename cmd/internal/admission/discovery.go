@@ -87,7 +87,7 @@ func examine(ctx context.Context, p *admin.Provider, callback string) error {
 	case errors.Is(found.err, errNoCertificate):
 		return admin.Refuse("", found.err.Error(), "it must have a line -----BEGIN CERTIFICATE-----")
 	case untrusted:
-		return admin.Refuse("", fmt.Sprintf("the certificate of %s is from an authority that this member does not trust", p.Issuer),
+		return admin.Refuse("", fmt.Sprintf("the certificate of %s is from an authority that this server does not trust", p.Issuer),
 			"if it is your own, give its certificate with --ca-file")
 	case found.err != nil:
 		return admin.Refuse("", fmt.Sprintf("%s is not an OIDC provider: %.300v", p.Issuer, found.err),

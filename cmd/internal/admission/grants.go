@@ -124,6 +124,15 @@ func invitedBy(s *fsm.State, v *records.Invitation) (found []*network.Device) {
 	return found
 }
 
+// invitedWithoutOwner returns the devices that are in by an invitation for a person, and have no owner: they were in before, or were
+// taken from the person since.
+func invitedWithoutOwner(s *fsm.State, v *records.Invitation) []*network.Device {
+	if v.Owner == "" || v.Used == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(invitedBy(s, v), func(d *network.Device) bool { return d.Owner != "" })
+}
+
 // endGrants takes from all devices what an invitation has given them, and returns their number.
 func endGrants(tx *records.Tx, v *records.Invitation) int {
 	devices := invitedBy(tx.State, v)

@@ -149,17 +149,15 @@ func (n *named) describeDevice(s *fsm.State, d *network.Device) admin.Holding {
 	switch {
 	case in.Public:
 		h.Detail = "the network is public, so a block does not keep the device out"
-	case d.Account == "" && !slices.Equal(admin.PeopleIn(d.Owner), []string{d.Owner}):
+	case d.Account == "" && d.Owner != "" && !slices.Equal(admin.PeopleIn(d.Owner), []string{d.Owner}):
 		h.Detail = fmt.Sprintf("its owner is stored as %q, which a policy does not take for %s", d.Owner, n.name)
 	}
 	return h
 }
 
 func (n *named) describeDevicesAndAccounts(s *fsm.State) (all []admin.Holding) {
-	for d := range ownedDevices(s) {
-		if n.owns(d) {
-			all = append(all, n.describeDevice(s, d))
-		}
+	for d := range n.devices(s) {
+		all = append(all, n.describeDevice(s, d))
 	}
 	for _, found := range n.accounts {
 		account := cmp.Or(records.Accounts.Get(records.In(s), found.Key), found)
@@ -176,12 +174,22 @@ func (n *named) describeDevicesAndAccounts(s *fsm.State) (all []admin.Holding) {
 	return all
 }
 
-func (n *named) holdings(s *fsm.State, now time.Time) []admin.Holding {
-	return append(n.describeDevicesAndAccounts(s), n.credentials(s, now).describe(s, now)...)
+// holdings describes all that the person has, and also returns the credentials among it.
+func (n *named) holdings(s *fsm.State, now time.Time) ([]admin.Holding, *credentials) {
+	own := n.credentials(s, now)
+	return append(n.describeDevicesAndAccounts(s), own.describe(s, now)...), own
 }
 
-// unowned returns the API tokens and operator certificates that no block would end.
-func unowned(s *fsm.State, now time.Time) (all []admin.Holding) {
+// unowned returns what the person may have, although no block would end it.
+func (n *named) unowned(s *fsm.State, now time.Time) (all []admin.Holding) {
+	person := n.parents(s)
+	for v := range records.Invitations.All(records.In(s)) {
+		if person.isNamedIn(v.Owner) {
+			for _, d := range invitedWithoutOwner(s, v) {
+				all = append(all, n.describeDevice(s, d))
+			}
+		}
+	}
 	for t := range records.APITokens.All(records.In(s)) {
 		if t.Owner == "" && now.Before(t.Expires) {
 			all = append(all, describeToken(t))
@@ -192,15 +200,17 @@ func unowned(s *fsm.State, now time.Time) (all []admin.Holding) {
 			all = append(all, describeOperator(o))
 		}
 	}
-	slices.SortFunc(all, func(x, y admin.Holding) int { return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name)) })
-	return all
+	slices.SortFunc(all, func(x, y admin.Holding) int {
+		return cmp.Or(cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name), cmp.Compare(x.Network, y.Network), cmp.Compare(x.ID, y.ID))
+	})
+	return slices.Compact(all)
 }
 
 func (a *Service) withHoldings(who *named) *admin.Person {
 	s, now := a.state(), a.now()
-	described, own := who.describe(s), who.credentials(s, now)
-	items := append(who.describeDevicesAndAccounts(s), own.describe(s, now)...)
-	described.Holdings = &admin.Holdings{Items: append([]admin.Holding{}, items...), Unowned: unowned(s, now)}
+	described := who.describe(s)
+	items, own := who.holdings(s, now)
+	described.Holdings = &admin.Holdings{Items: append([]admin.Holding{}, items...), Unowned: who.unowned(s, now)}
 	described.Tokens = len(own.apiTokens) + len(own.operators)
 	for _, v := range own.invitations {
 		if own.isNamedIn(v.Owner) && stateOf(s, v, now) == admin.InvitationOpen {
@@ -232,8 +242,7 @@ func (a *Service) endHoldings(ctx context.Context, what string, who *named, type
 	var own *credentials
 	err := a.records.Edit(ctx, what, func(tx *records.Tx) error {
 		who.addAccountsOf(tx.State, typed)
-		own = who.credentials(tx.State, a.now())
-		found = append(who.describeDevicesAndAccounts(tx.State), own.describe(tx.State, a.now())...)
+		found, own = who.holdings(tx.State, a.now())
 		who.bar(tx)
 		own.revoke(tx)
 		if endsLogins {

@@ -242,3 +242,33 @@ func TestOwnersOfTokensNeedTheirLevel(t *testing.T) {
 		t.Errorf("without an owner: %+v; the link works: %v", unowned, r.IsValid(link))
 	}
 }
+
+func TestDeviceFollowsARenamedAccount(t *testing.T) {
+	r := newRig(t, records.OwnersLevel)
+	r.allow(admin.SignInPolicy{Network: home, Anybody: true})
+	for i, name := range []string{"ann", "ben"} {
+		first := vl1.Address(10 * (1 + i))
+		r.must(r.signIn(person(name, name+"@example.net"), first))
+		r.must(r.redeemNew(admin.InvitationTerms{Owner: name + "@example.net"}, Applicant{Address: first + 1}))
+		r.must(r.signIn(person(name, name+"@example.org"), first))
+	}
+	r.must(r.signIn(person("another ben", "ben@example.net"), 30))
+	r.bar("ann@example.org")
+	r.bar("ben@example.org")
+	if r.isIn(11) || !r.isIn(30) {
+		t.Errorf("the device that was invited under the former address is in: %t; that of the next holder of one: %t", r.isIn(11), r.isIn(30))
+	}
+}
+
+// A device that is in already gets the rights of an invitation, but not its owner.
+func TestBlockNamesInvitedDevicesWithoutOwner(t *testing.T) {
+	r := newRig(t, records.OwnersLevel)
+	r.must(r.redeemNew(admin.InvitationTerms{Name: "visitor", ForSeconds: 3600}, Applicant{Address: 1}))
+	r.must(r.redeemNew(admin.InvitationTerms{Owner: "ann@example.net"}, Applicant{Address: 1}))
+	r.must(r.redeemNew(admin.InvitationTerms{Owner: "ann@example.net"}, Applicant{Address: 2}))
+	r.must(r.redeemNew(admin.InvitationTerms{Name: "kiosk"}, Applicant{Address: 3}))
+	stays := must(r.BarPerson(t.Context(), &admin.PersonChange{Name: "ann@example.net", Barred: true})).Holdings.Unowned
+	if len(stays) != 1 || stays[0].Kind != admin.HoldingDevice || stays[0].Name != "visitor" {
+		t.Errorf("the block names %+v", stays)
+	}
+}

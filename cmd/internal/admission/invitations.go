@@ -58,10 +58,10 @@ func stateOf(s *fsm.State, v *records.Invitation, now time.Time) string {
 
 func isForgotten(v *records.Invitation, now time.Time) bool { return now.Sub(v.Expires) > keptFor }
 
-// linksDevicesToParent reports whether an invitation is needed to tell which devices a credential has let in.
+// linksDevicesToParent reports whether an invitation is needed to tell which devices a credential or a person has let in.
 func linksDevicesToParent(s *fsm.State, v *records.Invitation) bool {
 	if v.Parent.Kind == "" || v.Used == 0 {
-		return false
+		return len(invitedWithoutOwner(s, v)) > 0
 	}
 	if last, known := s.Networks.Device(v.Network, v.Last); known && hasGrantOf(last, v) {
 		return true
@@ -218,7 +218,7 @@ func addCommands(made *admin.NewInvitation, links []install.Link) {
 	made.PowerShell, _ = install.PowerShellLine(links) // it has room for the largest planet
 	made.Shell, omitted = install.ShellLine(links)
 	if omitted > 0 {
-		const note = "the command for Linux leaves out %d of the members' addresses, because the shell of OpenWrt takes only 510 characters"
+		const note = "the command for Linux leaves out %d of the servers' addresses, because the shell of OpenWrt takes only 510 characters"
 		made.Notes = append(made.Notes, fmt.Sprintf(note, omitted))
 	}
 }

@@ -162,7 +162,7 @@ func normalName(typed string) string {
 	return name
 }
 
-// names returns the names under which a person may have credentials. A former address counts unless another account has it now.
+// names returns the names under which a person may have devices and credentials. A former address counts unless another account has it now.
 func (n *named) names(s *fsm.State) []string {
 	names, former := []string{n.name}, map[string]bool{}
 	for _, account := range n.accounts {
@@ -218,6 +218,18 @@ func hasOwner(d *network.Device, name string) bool {
 	return d.Owner == name || slices.Contains(admin.PeopleIn(d.Owner), name)
 }
 
+// devices yields the devices of the person. One that is bound to no account may still have a former address as its owner.
+func (n *named) devices(s *fsm.State) iter.Seq[*network.Device] {
+	names := n.names(s)
+	return func(yield func(*network.Device) bool) {
+		for d := range ownedDevices(s) {
+			if (n.owns(d) || (d.Account == "" && slices.Contains(names, d.Owner))) && !yield(d) {
+				return
+			}
+		}
+	}
+}
+
 // ownsDeviceWithin reports whether the person has signed in, and owns a device that the rights cover.
 func (n *named) ownsDeviceWithin(s *fsm.State, rights *admin.Rights) bool {
 	for _, id := range rights.Networks {
@@ -241,10 +253,8 @@ func (n *named) describe(s *fsm.State) *admin.Person {
 	for _, account := range n.accounts {
 		who = describeAccount(cmp.Or(records.Accounts.Get(records.In(s), account.Key), account))
 	}
-	for d := range ownedDevices(s) {
-		if n.owns(d) {
-			countDevice(who, d)
-		}
+	for d := range n.devices(s) {
+		countDevice(who, d)
 	}
 	return who
 }
@@ -332,7 +342,7 @@ func (a *Service) block(ctx context.Context, who *named, q *admin.PersonChange) 
 		who.accounts = who.byLogin
 	}
 	isKnown, isBlocked := who.isKnown(s), who.describe(s).Barred
-	if !canSignInAs(who.name) && !isKnown && !isBlocked && len(who.holdings(s, a.now())) == 0 { // nobody could be meant but an owner
+	if held, _ := who.holdings(s, a.now()); !canSignInAs(who.name) && !isKnown && !isBlocked && len(held) == 0 { // only an owner can be meant
 		return nil, admin.Refuse("", "no device belongs to "+who.name+", and no token or invitation", "rootctl person list shows the names")
 	}
 	mayMissAccount := !q.InAdvance && !isKnown
@@ -355,7 +365,7 @@ func (a *Service) block(ctx context.Context, who *named, q *admin.PersonChange) 
 		err = who.checkNoAccountRemains(a.state())
 	}
 	blocked := who.describe(a.state())
-	blocked.Holdings = &admin.Holdings{Items: append(ended, late...), Unowned: unowned(a.state(), a.now())}
+	blocked.Holdings = &admin.Holdings{Items: append(ended, late...), Unowned: who.unowned(a.state(), a.now())}
 	return blocked, err
 }
 
@@ -374,8 +384,8 @@ func (n *named) bar(tx *records.Tx) {
 			records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: account.BarredAs}})
 		}
 	}
-	for d := range ownedDevices(tx.State) {
-		if n.owns(d) && !d.Barred() {
+	for d := range n.devices(tx.State) {
+		if !d.Barred() {
 			shutOut(tx, d)
 		}
 	}

@@ -211,7 +211,7 @@ func TestGoogleNeedsItsClaimFromTheStart(t *testing.T) {
 
 func TestProviderIsExamined(t *testing.T) {
 	for want, spoil := range map[string]func(*fakeProvider, *admin.Provider){
-		"an authority that this member does not trust": func(_ *fakeProvider, s *admin.Provider) { s.CA = "" },
+		"an authority that this server does not trust": func(_ *fakeProvider, s *admin.Provider) { s.CA = "" },
 		"has no certificate in PEM":                    func(_ *fakeProvider, s *admin.Provider) { s.CA = "x" },
 		"does not accept this client ID":               func(_ *fakeProvider, s *admin.Provider) { s.ClientSecret = "wrong" },
 		"needs a public key":                           func(p *fakeProvider, _ *admin.Provider) { p.algorithm = "HS256" },

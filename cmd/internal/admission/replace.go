@@ -97,7 +97,11 @@ func rangesOf(n *network.Network, a vl1.Address) (ranges []netip.Prefix) {
 // replacementNotes tells the operator what the new device cannot take over.
 func replacementNotes(s *fsm.State, n *network.Network, v *records.Invitation) (notes []string) {
 	old := s.Networks.DeviceOrEmpty(v.Network, v.Replaces)
-	if old.Barred() && v.ForSeconds == 0 {
+	switch rule, _ := signInOf(records.In(s), old); {
+	case !old.Barred(): // the new device gets its grants
+	case rule != nil:
+		notes = append(notes, "the old device is blocked, and may have been in by a sign-in, so the access of the new one ends like a sign-in")
+	case v.ForSeconds == 0:
 		notes = append(notes, "the old device is blocked, so an end of its access is no longer known: the new one has none, unless you add --for")
 	}
 	if (n.RFC4193 || n.SixPlane) && !old.NoAutoAssign {
@@ -166,7 +170,7 @@ func replace(tx *records.Tx, v *records.Invitation, d *network.Device, who Appli
 	out := network.Device{Network: old.Network, Address: old.Address, Revision: old.Revision, Name: formerName(old)}
 	out.Note = fmt.Sprintf("replaced by %s at %s", d.Address, now.Format(TimeFormat))
 
-	in := *d.WithGrants(inheritedGrants(old, v, now.UnixMilli()))
+	in := *d.WithGrants(inheritedGrants(tx, old, v, now.UnixMilli()))
 	in.Name, in.Owner, in.Account, in.Note = old.Name, old.Owner, old.Account, cmp.Or(old.Note, v.Note)
 	in.Addresses, in.NoAutoAssign, in.WatchSeconds = old.Addresses, old.NoAutoAssign, old.WatchSeconds
 	if in.Name == "" {
@@ -197,14 +201,10 @@ func formerName(old *network.Device) string {
 }
 
 // inheritedGrants returns the grants of the old device, with their ends. A sign-in stays one, so that it follows the account of the owner.
-func inheritedGrants(old *network.Device, v *records.Invitation, now int64) []network.Grant {
+func inheritedGrants(tx *records.Tx, old *network.Device, v *records.Invitation, now int64) []network.Grant {
 	grants := old.At(now).Reasons()
 	if old.Barred() {
-		access := network.Grant{Kind: network.FromInvitation}
-		if old.Ended != nil {
-			access.Tags = old.Ended.LastTags
-		}
-		grants = append(grants, access)
+		grants = append(grants, grantOfBlocked(tx, old, now))
 	}
 	end := now + seconds(v.ForSeconds).Milliseconds()
 	for i := range grants[1:] {
@@ -217,6 +217,39 @@ func inheritedGrants(old *network.Device, v *records.Invitation, now int64) []ne
 		}
 	}
 	return grants
+}
+
+// grantOfBlocked stands in for the grants that a block has removed. If one of them can have been a sign-in, it is a sign-in with the
+// present groups of the owner. Otherwise the new device would keep the tags of a group after its owner has left that group.
+func grantOfBlocked(tx *records.Tx, old *network.Device, now int64) network.Grant {
+	g := network.Grant{Kind: network.FromInvitation}
+	if old.Ended != nil {
+		g.Tags = old.Ended.LastTags
+	}
+	rule, account := signInOf(tx, old)
+	if rule == nil {
+		return g
+	}
+	owner := &Person{Profile: account.Profile}
+	g.Kind, g.From, g.Groups = network.FromSignIn, account.Key, groupsOf(tx, owner)
+	g.Since, g.Until = now, now+seconds(rule.ForSeconds).Milliseconds()
+	g.Tags = withoutTags(g.Tags, mapped(rule.Tags, func(t admin.GroupTag) vl2.Tag { return vl2.Tag(t.DeviceTag) }))
+	present, _ := tagsOf(rule, owner)
+	for _, t := range present {
+		if !slices.ContainsFunc(g.Tags, func(held vl2.Tag) bool { return held.ID == t.ID }) {
+			g.Tags = append(g.Tags, vl2.Tag(t))
+		}
+	}
+	return g
+}
+
+// signInOf returns the rule and the account by which a device can have signed in, or nil for both.
+func signInOf(from records.Source, d *network.Device) (*records.Policy, *records.Account) {
+	rule, account := records.SignInPolicies.Get(from, d.Network.String()), records.Accounts.Get(from, d.Account)
+	if rule == nil || account == nil {
+		return nil, nil
+	}
+	return rule, account
 }
 
 // wordOfPolicy matches a whole word, so that a name that contains an address stays as it is.
@@ -255,7 +288,7 @@ func followReplacement(n *network.Network, old, next vl1.Address) fsm.Command {
 	return &fsm.Network{Change: change}
 }
 
-func mapped[T any](list []T, convert func(T) T) (converted []T) {
+func mapped[T, U any](list []T, convert func(T) U) (converted []U) {
 	for _, element := range list {
 		converted = append(converted, convert(element))
 	}

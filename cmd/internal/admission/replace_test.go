@@ -149,6 +149,29 @@ func TestReplacementKeepsTheSignIn(t *testing.T) {
 	})
 }
 
+// A block removes the sign-in from the old device. Its tags must not become permanent.
+func TestReplacementOfALostDeviceEndsLikeASignIn(t *testing.T) {
+	withPolicy(t, "everybody reaches nas on tcp/1\n", func(t *testing.T, h *history) {
+		h.arriveWith(person("ann", "ann@example.net", "admins"), laptop)
+		was := h.stored(laptop)
+		h.edit(admin.DeviceChange{Address: laptop}, "authorized")
+		must(0, h.redeemAs(h.inviteReplacement(laptop), tablet))
+		d := h.stored(tablet)
+		if !d.Authorized || d.Until == 0 || d.Until > was.Until+time.Minute.Milliseconds() {
+			t.Errorf("the new device is %+v, and the old one was %+v", d, was)
+		}
+		if len(was.Tags) == 0 || !slices.Equal(d.Tags, was.Tags) {
+			t.Errorf("the new device has the tags %v, and the old one had %v", d.Tags, was.Tags)
+		}
+		h.edit(admin.DeviceChange{Address: tablet}, "authorized")
+		must(0, h.Arrive(h.ctx, person("ann", "ann@example.net")))
+		must(0, h.redeemAs(h.inviteReplacement(tablet), tablet+1))
+		if tags := h.stored(tablet + 1).Tags; slices.Equal(tags, was.Tags) {
+			t.Errorf("after its owner has left the group, a new device gets %v", tags)
+		}
+	})
+}
+
 func TestReplacementIsRefused(t *testing.T) {
 	withPolicy(t, "everybody reaches nas on tcp/1\n", func(t *testing.T, h *history) {
 		code := h.inviteReplacement(nas)

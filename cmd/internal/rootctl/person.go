@@ -152,6 +152,11 @@ func (e *env) printBlocked(ctx context.Context, p *admin.Person) {
 	}
 	byKind := map[string][]string{}
 	for _, h := range p.Holdings.Unowned {
+		if h.Kind == admin.HoldingDevice {
+			e.note("warning: %s has no owner, and is still in by an invitation for this person; if it is theirs, "+
+				"run rootctl network device block %s %s", h.Name, h.Network, h.ID)
+			continue
+		}
 		byKind[h.Kind] = append(byKind[h.Kind], h.Name)
 	}
 	for _, kind := range slices.Sorted(maps.Keys(byKind)) {
