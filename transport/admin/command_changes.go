@@ -59,7 +59,7 @@ type CommandResult struct {
 	// Before is the network before the command. Unless the command changes the network itself, it lacks rules, records, tests and extra.
 	Before *Network `json:"before,omitempty"`
 	After  *Network `json:"after,omitempty"` // the network that was created or changed
-	// Preview is present for a dry run, for hold, and if devices are forgotten.
+	// Preview is present for a dry run, for hold, if devices are forgotten, and if their tags or owner change under a policy.
 	Preview *ChangePreview `json:"preview,omitempty"`
 	Held    bool           `json:"held,omitempty"` // nothing was changed because of hold
 
@@ -173,8 +173,7 @@ func isRepeated(ctx context.Context) bool {
 
 // review previews a change if the command needs that, and reports whether to make it.
 func (r *commandRun) review(ctx context.Context, p *Proposal) (goOn bool, err error) {
-	answerLacksWarnings := r.q.Devices != nil && r.q.Devices.Forget
-	if needed := r.q.DryRun || r.q.Hold || answerLacksWarnings; !needed || isRepeated(ctx) {
+	if needed := r.q.DryRun || r.q.Hold || r.answerLacksEffects(); !needed || isRepeated(ctx) {
 		return true, nil
 	}
 	r.Preview, err = r.client.PreviewChange(ctx, p)
@@ -190,6 +189,17 @@ func (r *commandRun) review(ctx context.Context, p *Proposal) (goOn bool, err er
 	}
 	r.Preview = &ChangePreview{Effects: r.Preview.Effects} // the result of the change has the rest
 	return true, nil
+}
+
+// answerLacksEffects reports whether only a preview can tell the effects of the change. The answer has no forgotten devices, and its
+// warnings are not in the words of the policy.
+func (r *commandRun) answerLacksEffects() bool {
+	q := r.q.Devices
+	if q == nil {
+		return false
+	}
+	regroups := slices.Contains(q.Set, "tags") || slices.Contains(q.Set, "owner") || len(q.Add.Tags)+len(q.Remove.Tags) > 0
+	return q.Forget || (regroups && r.Before.Policy != "")
 }
 
 func (r *commandRun) create(ctx context.Context) error {
