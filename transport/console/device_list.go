@@ -17,9 +17,11 @@ import (
 // deviceRows is one page of a table of devices.
 type deviceRows struct {
 	*admin.DevicePage
-	Query   url.Values // the filters, the order and the page, as the URL has them
-	Tags    []string   // that the networks declare, as NAME=VALUE
-	relayed *admin.RelayedDevices
+	Query url.Values // the filters, the order and the page, as the URL has them
+	Tags  []string   // that the networks declare, as NAME=VALUE
+	// TypesTags is set if a list cannot offer all tags: there are too many, or one takes a number or several values.
+	TypesTags bool
+	relayed   *admin.RelayedDevices
 }
 
 // readDeviceSearch adds what a URL asks for to a search.
@@ -56,11 +58,13 @@ func (q *request) searchDevices(search admin.DeviceSearch) (rows *deviceRows, er
 	return rows, err
 }
 
-// declaredTags returns the values of the tags of some networks, as NAME=VALUE.
-func declaredTags(all ...admin.Network) (texts []string) {
+// offerTags lists the values of the tags of some networks.
+func (r *deviceRows) offerTags(all ...admin.Network) {
 	const most = 200
+	var texts []string
 	for i := range all {
 		for _, t := range all[i].Tags {
+			r.TypesTags = r.TypesTags || hasOnlyFlags(&t) // also true if it has no values
 			for _, v := range t.Values {
 				texts = append(texts, all[i].TagText(admin.DeviceTag{ID: t.ID, Value: v.Value}))
 			}
@@ -68,7 +72,7 @@ func declaredTags(all ...admin.Network) (texts []string) {
 	}
 	slices.Sort(texts)
 	texts = slices.Compact(texts)
-	return texts[:min(len(texts), most)]
+	r.Tags, r.TypesTags = texts[:min(len(texts), most)], r.TypesTags || len(texts) > most
 }
 
 // HasAny reports whether the URL has one of some parameters.
@@ -197,7 +201,8 @@ func (d *deviceListData) search(q *request) error {
 	if err := errors.Join(byAddress.Wait(), err); err != nil {
 		return err
 	}
-	d.Rows, rows.Tags = rows, declaredTags(d.Networks...)
+	d.Rows = rows
+	rows.offerTags(d.Networks...)
 	d.Others = slices.DeleteFunc(d.Others, func(p admin.Peer) bool {
 		return slices.ContainsFunc(rows.Devices, func(row admin.FoundDevice) bool { return row.Address == p.Address })
 	})

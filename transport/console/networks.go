@@ -118,7 +118,7 @@ func networkDevices() *page {
 			if d.Rows, err = q.searchDevices(admin.DeviceSearch{Network: n.ID}); err != nil {
 				return nil, err
 			}
-			d.Rows.Tags = declaredTags(*n)
+			d.Rows.offerTags(*n)
 			if len(d.Rows.Query) > 0 || n.Waiting == 0 {
 				return d, nil
 			}

@@ -38,3 +38,24 @@ func TestTagFormKeepsTags(t *testing.T) {
 		t.Errorf("two values of one tag give %v", got)
 	}
 }
+
+func TestSelectionPicksTagsIfAListHasThemAll(t *testing.T) {
+	role := admin.NetworkTag{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}}}
+	may := admin.NetworkTag{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}}}
+	for _, c := range []struct {
+		tags    []admin.NetworkTag
+		offered []string
+		typed   bool
+	}{
+		{nil, nil, false},
+		{[]admin.NetworkTag{role}, []string{"role=staff"}, false},
+		{[]admin.NetworkTag{role, may}, []string{"may=print", "role=staff"}, true},
+		{[]admin.NetworkTag{{ID: 3, Name: "floor"}, role}, []string{"role=staff"}, true},
+	} {
+		var rows deviceRows
+		rows.offerTags(admin.Network{NetworkSettings: admin.NetworkSettings{Tags: c.tags}})
+		if !slices.Equal(rows.Tags, c.offered) || rows.TypesTags != c.typed {
+			t.Errorf("%+v: offers %v; typed: %t", c, rows.Tags, rows.TypesTags)
+		}
+	}
+}

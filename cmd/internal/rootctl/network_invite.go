@@ -46,7 +46,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "invite NETWORK",
 		Short: "Print an install command that adds a device to a network",
-		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link for phones. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
+		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link to a page with the steps for each system. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
 			"With --replace, the new device takes the name, addresses, tags, owner, routes and watch of an old one, which is then blocked.\n\n" +
 			"Devices must reach TCP port 443 of this server. Anybody who has the command can use it, and the cluster cannot show it again.",
@@ -174,7 +174,7 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 	}
 	e.printf("\nOn Linux and macOS:\n\n  %s\n", v.Shell)
 	e.printf("\nOn Windows, in a PowerShell that runs as administrator:\n\n  %s\n", v.PowerShell)
-	e.printf("\nOn a phone:\n\n  %s\n\n", v.Link)
+	e.printf("\nOn a phone, or to send to somebody (a page with the steps for each system):\n\n  %s\n\n", v.Link)
 	if code, err := qr.Encode(v.Link, qr.L); err == nil && isTerminal(e.stdout) {
 		fmt.Fprintln(unescaped(e.stdout), qrText(code))
 	}

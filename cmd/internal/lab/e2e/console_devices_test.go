@@ -15,7 +15,6 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
-	"github.com/chromedp/chromedp/kb"
 	"github.com/hashicorp/raft"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
@@ -64,8 +63,10 @@ func TestDevicesInBrowser(t *testing.T) {
 		b.tick("input[data-all]")
 		b.shows("10 selected")
 		b.do(chromedp.SendKeys(".selection input[name=owner]", "ann@example.net"))
+		b.clicks++ // opens the list
+		b.do(chromedp.SetValue(".selection select[name=tags]", "role=staff"))
 		b.inspect("selection")
-		b.load(chromedp.SendKeys(".selection input[name=tags]", "staff"+kb.Enter))
+		b.click(".selection button[value=edit]")
 		b.shows("10 devices changed")
 	})
 	var given []admin.Device
