@@ -31,7 +31,7 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 		all = withName(all, name, r.nameFails() && r.address != nil && r.address.err == nil)
 	}
 	if len(all) == 0 {
-		return nil, admin.Refuse("", "devices cannot reach this member by HTTPS: it has no TCP port for them",
+		return nil, admin.Refuse("", "devices cannot reach this server by HTTPS: it has no TCP port for them",
 			"free port 443, or set another one in tcp.listen; behind a web server, see rootctl portal set --help")
 	}
 	return all, nil

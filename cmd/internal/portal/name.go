@@ -70,7 +70,7 @@ func (p *Portal) SetPages(ctx context.Context, next *admin.Pages) (_ *admin.Page
 	case isAddress(next.URL) && p.state().Feature() < fsm.RecordsLevel: // an older leader would order it with another key
 		return nil, admin.Refuse("", "a certificate for an IP address needs feature level 5", "finish the upgrade: rootctl upgrade finalize")
 	case isAddress(next.URL) && acme.Directory == "" && !datadir.IsPublic(netip.MustParseAddr(hostOf(next.URL))):
-		return nil, admin.Refuse("", "Let's Encrypt issues no certificate for a private address", "give the public address of a member")
+		return nil, admin.Refuse("", "Let's Encrypt issues no certificate for a private address", "give the public address of a server")
 	case acme.Directory != "" && !strings.HasPrefix(acme.Directory, "https://"):
 		return nil, admin.Refuse("", "the directory of ACME must begin with https://", "")
 	case acme.Root != "" && !x509.NewCertPool().AppendCertsFromPEM([]byte(acme.Root)):

@@ -29,8 +29,8 @@ func (p *Portal) serveAPI(w http.ResponseWriter, r *http.Request) {
 	// snapshot, a link, or the stored answer to an earlier request.
 	if !p.sync(r) && !admin.OnlyReads(r) && p.Admission.TokenOf(secret) != nil {
 		if err := p.o.Cluster.Confirm(r.Context(), "confirm the token"); err != nil {
-			why := "this member cannot confirm that the token is still valid, because it reaches no quorum; this request changed nothing"
-			sendError(w, admin.Error{Status: http.StatusServiceUnavailable, Why: why, Hint: "use another member, or rootctl on this one"})
+			why := "this server cannot confirm that the token is still valid, because it reaches no quorum; this request changed nothing"
+			sendError(w, admin.Error{Status: http.StatusServiceUnavailable, Why: why, Hint: "use another server, or rootctl on this one"})
 			return
 		}
 	}

@@ -75,13 +75,13 @@ func (p *Portal) check(ctx context.Context, maxAge time.Duration) {
 // judge sets the problem. The name counts if there is one, because browsers and sign-in have no other way.
 func (r *reach) judge(own []install.Link, behindNAT func(netip.Addr) bool) {
 	result, url := r.name, r.of.URL
-	fix := "let the name lead to a member; a web server in front must pass requests to pages.proxy (rootctl help portal.md)"
+	fix := "let the name lead to this server; a web server in front must pass requests to pages.proxy (rootctl help portal.md)"
 	if result == nil && r.address != nil {
 		result, url, fix = r.address, own[0].URL, "open or forward that TCP port, or set another one in tcp.listen"
 	}
 	switch {
 	case result == nil:
-		r.problem = "devices cannot reach the portal: this member has no TCP port for it; see tcp.listen"
+		r.problem = "devices cannot reach the portal: this server has no TCP port for it; see tcp.listen"
 	case result.err == nil:
 	case !result.connected && behindNAT(result.tried):
 		r.unknown = true
