@@ -67,7 +67,7 @@ func TestGuestWhoStaysLongerKeepsItsRights(t *testing.T) {
 		"after its end":           {0, 150 * time.Second, false, "does not get back the tag role=guest"},
 		"tagged for part of stay": {3000, 0, false, ""},
 	} {
-		withPolicy(t, "guests reach nas on tcp/1\n", func(t *testing.T, h *history) {
+		withPolicy(t, "guest reaches nas on tcp/1\n", func(t *testing.T, h *history) {
 			invite := func(terms admin.InvitationTerms) {
 				made := must(h.Invite(h.operator(), &admin.InvitationRequest{Network: h.id, InvitationTerms: terms}))
 				must(0, h.redeemAs(path.Base(made.Link), laptop))
