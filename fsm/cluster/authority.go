@@ -123,7 +123,7 @@ func (a *Authority) handleRenew(_ context.Context, from pki.Peer, request []byte
 	}
 	if now.After(from.NotAfter) {
 		if m, ok := a.view.State().Member(table.MemberID(from.ID)); !ok || m.KeyHash != from.KeyHash {
-			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and its owner is not a server according to this log"}
+			return renewal{}, &rpc.Error{Code: "not_a_member", Text: "the certificate has expired, and its owner is not a server of the cluster according to this log"}
 		}
 		a.logger.Info("expired certificate renewed", "member", from.ID, "name", from.Name, "expired", from.NotAfter)
 	}

@@ -92,7 +92,7 @@ func (e *expulsion) checkRefusal(err error) {
 // superseded records that another member belongs to a newer epoch of the cluster.
 func (e *expulsion) superseded(p pki.Peer) {
 	own := e.keychain.Load().Credential.Self().Epoch
-	e.note(fmt.Errorf("%w: this server belongs to epoch %v of the cluster; %v belongs to epoch %v, in which this one is not a server", datadir.ErrSuperseded, own, p, p.Epoch))
+	e.note(fmt.Errorf("%w: this server belongs to epoch %v of the cluster; %v belongs to epoch %v, which does not include this server", datadir.ErrSuperseded, own, p, p.Epoch))
 }
 
 func (e *expulsion) run(ctx context.Context) error {
