@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -378,6 +379,9 @@ func (e *env) afterJoin(ctx context.Context, o *joinOptions, d *datadir.Dir, fou
 	}
 	e.printf("\n")
 	e.printMembers(m)
+	if strings.HasPrefix(result.State, standsBy) {
+		e.printf("\nThis server is %s.\n", result.State)
+	}
 	if !founded {
 		e.planetHint(ctx, d.Planet)
 		e.noteStoreDirectory(ctx)

@@ -20,6 +20,7 @@ const (
 	// voteWithin is twice the time for which the leader watches a new server before it gives it a vote.
 	voteWithin = 20 * time.Second
 	awaitsVote = "caught up, waiting to be promoted"
+	standsBy   = "standing by, up to date"
 )
 
 // awaitMember waits until the member has caught up with the log and is a voter, or stands by. It returns the last state.
@@ -110,9 +111,9 @@ func stateOfJoiner(m *admin.Members, id uint16, caughtUpFor time.Duration) (stat
 	case self.AppliedIndex == 0 || self.Lag > caughtUp:
 		return fmt.Sprintf("catching up: %s entries applied, %s to go", count(self.AppliedIndex), count(self.Lag)), false
 	case m.MaxVoters > 0 && voters >= m.MaxVoters:
-		return fmt.Sprintf("standing by, up to date: %d servers vote already", voters), true
+		return fmt.Sprintf("%s: %d servers vote already", standsBy, voters), true
 	case voters >= fewestVoters && caughtUpFor >= voteWithin:
-		return fmt.Sprintf("standing by, up to date: %d servers vote, and the leader gives this one a vote when it is needed", voters), true
+		return fmt.Sprintf("%s: %d servers vote, and the leader gives this one a vote when it is needed", standsBy, voters), true
 	}
 	return awaitsVote, false
 }
