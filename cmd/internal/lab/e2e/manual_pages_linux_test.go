@@ -14,10 +14,11 @@ import (
 
 // Reasons to skip a command.
 const (
-	minutes = "takes minutes; CI runs it"
-	editor  = "opens an editor"
-	engine  = "needs a container engine"
-	planets = "needs clusters with different planets: TestDocumentedFleet types it"
+	minutes    = "takes minutes; CI runs it"
+	editor     = "opens an editor"
+	engine     = "needs a container engine"
+	kubernetes = "needs a Kubernetes cluster"
+	planets    = "needs clusters with different planets: TestDocumentedFleet types it"
 )
 
 // wipe makes a machine ready for another rootctl init or join.
@@ -62,6 +63,10 @@ var scenarios = map[string]scenario{
 			{at: "docker compose exec", not: engine},
 			{at: "docker compose exec", not: engine},
 			{at: "cosign verify", not: "needs a release"},
+			{at: "kubectl apply", not: kubernetes},
+			{at: "kubectl -n rootd exec", not: kubernetes},
+			{at: "kubectl -n rootd create secret", not: kubernetes},
+			{at: "kubectl -n rootd scale", not: kubernetes},
 		}},
 		{"docs/portal.md", []step{
 			{at: "sudo rootctl portal set", replace: []string{".net", ".net --no-acme"}},
@@ -103,6 +108,7 @@ var scenarios = map[string]scenario{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},
 		}},
+		{"docs/internals/changes.md", []step{{at: "make histories", not: minutes}, {at: "make histories", not: minutes}}},
 		{"docs/internals/testing.md", []step{
 			{at: "bin/rootd", before: "systemctl stop rootd"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
@@ -155,7 +161,7 @@ var scenarios = map[string]scenario{
 			{at: "sudo systemctl disable", on: "ams1"},
 			{at: "sudo rootctl token create", on: "fra1", keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"tok1", "tok1 --start"}},
-			{at: "sudo rootctl server remove", on: "fra1", before: "until rootctl member list | grep 'tok1.* voter '; do sleep 0.2; done"},
+			{at: "sudo rootctl server remove", on: "fra1", after: func(r *reader) { r.awaitVote("tok1") }},
 			{at: "sudo rootctl server readmit", before: "ssh root@203.0.113.4 'systemctl stop rootd; rm -r /var/lib/rootd/raft; systemctl start rootd'", until: "empty log"},
 			{at: "endpoints =", on: "lon1", before: "ip address add 203.0.113.9/24 dev eth0", save: "/etc/rootd/rootd.toml"},
 			{at: "sudo rootctl server show", on: "fra1", until: "203.0.113.9:9993"},
@@ -328,6 +334,14 @@ func (r *reader) join(name, endpoint string) {
 	m := r.machines[name]
 	m.run(r.T, "bash", "-ec", `token=$(ssh root@203.0.113.1 rootctl token create | grep -o 'rootd-join[^ ]*')
 		rootctl join $token --yes --name `+name+` --endpoint `+endpoint+` --start --wait 0`)
+}
+
+// awaitVote waits until a server is a voter.
+func (r *reader) awaitVote(name string) {
+	r.Helper()
+	if out, err := r.runCommand("until rootctl server list | grep '"+name+".* voter '; do sleep 0.2; done", ""); err != nil {
+		r.Errorf("%s gets no vote: %v\n%s", name, err, out)
+	}
 }
 
 // ask makes devices request the network, and maps the names on the page to their addresses.

@@ -24,7 +24,7 @@ func TestWhyCommand(t *testing.T) {
 	why("aa00000001 has never contacted this root", "laptop", "aa00000001")
 	why("no device has the name or address scanner", "laptop", "scanner")
 	why("are the same device", "laptop", all[0].id.Address.String())
-	why("write icmp, tcp/PORT or udp/PORT", "laptop", "printer", "http")
+	why("write icmp, tcp/PORT or udp/PORT", "laptop", "printer", "no-such-port")
 	why("192.168.7.20 is not a device", "192.168.7.20", "laptop")
 	why("is not the address of one host", "laptop", "224.0.0.1")
 	why("TO is missing", "laptop")
