@@ -146,7 +146,8 @@ func TestAnswersMatchOpenAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.fill = strings.NewReplacer("{id}", s.home.String(), "{address}", laptop, "{peer}", laptop, "{member}", "m2", "{ip}", "192.0.2.1",
-		"{kind}", "api-token", "{name}", "ci", "{key}", "keep_changes", "{test}", trial.ID, "{chat}", chat.URL)
+		"{kind}", "api-token", "{name}", "ci", "{key}", "keep_changes", "{test}", trial.ID, "{chat}", chat.URL,
+		"people/{name}", "people/eve@example.net")
 
 	secret := `"whsec_` + strings.Repeat("A", 32) + `"`
 	const device = `{"network": "{id}", "devices": [{"address": "{address}", "set": ["authorized", "for_seconds"], "authorized": true, ` +
