@@ -158,6 +158,11 @@ var scenarios = map[string]scenario{
 			{at: "sudo rootctl server list", on: "fra1", do: func(r *reader) { r.join("nyc1", "203.0.113.3:9993") }, until: "(?s)leader.* voter.* voter"},
 			{at: "sudo rootctl leader transfer", do: func(r *reader) { r.join("lon1", "203.0.113.4:9993") }},
 			{at: "sudo rootctl server demote", before: "until rootctl member list | grep 'lon1.* voter '; do sleep 0.2; done"},
+			{ // without names, the sites depend on the load of the machine
+				at:     "sudo rootctl server site",
+				before: "rootctl server site ams1 frankfurt; rootctl server site nyc1 frankfurt; rootctl server site lon1 london",
+			},
+			{at: "sudo rootctl server drain", before: "for name in ams1 nyc1 lon1; do rootctl server site $name auto; done"},
 			{at: "sudo systemctl disable", on: "ams1"},
 			{at: "sudo rootctl token create", on: "fra1", keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
 			{at: "sudo rootctl join", on: "ams1", before: wipe + "ssh root@203.0.113.3 systemctl stop rootd", replace: []string{"tok1", "tok1 --start"}},
