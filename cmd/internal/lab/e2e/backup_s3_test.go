@@ -228,7 +228,8 @@ func TestBackupAlarmEnds(t *testing.T) {
 	store := newBucket(t)
 	m := b.backingUpTo(t, store)
 	startAndWait(t, m)
-	eventually(t, "a backup is made", func() bool { return gauge(t, m, "rootd_backups_total") >= 1 })
+	// rootd_backups_total would also count the backup on the member's own disk.
+	eventually(t, "a backup is in the store", func() bool { return gauge(t, m, "rootd_backup_timestamp_seconds") > 0 })
 	for state := range storeFailures {
 		b.failUntilAlarm(t, m, store, state)
 		eventually(t, "no alarm after the store "+state, func() bool { return gauge(t, m, "rootd_backup_overdue") == 0 })
