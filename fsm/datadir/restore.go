@@ -152,7 +152,7 @@ func checkSuperseded(path string) error {
 }
 
 // SupersededHint is the hint for a member of a cluster that was restored without it.
-const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a server: rootctl token create)"
+const SupersededHint = "the cluster was restored: move this data directory away, then join with a new token (on a member: rootctl token create)"
 
 // SupersededAdvice is [SupersededHint], and what an operator can do with the state of that member.
 const SupersededAdvice = SupersededHint + ". The directory keeps its state, so first see whether it has changes that the cluster lacks: " +
