@@ -13,7 +13,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/geo"
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // Settings are the cluster's settings: they are in the log, so all members agree. They are immutable. [SettingKeys] has the key, the

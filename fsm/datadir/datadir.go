@@ -65,7 +65,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/safefs"

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl1/probe"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
 )

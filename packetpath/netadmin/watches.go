@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 )
 
 const (

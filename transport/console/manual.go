@@ -15,8 +15,8 @@ import (
 	"github.com/russross/blackfriday/v2"
 
 	"github.com/rootd/rootd/docs"
-	"github.com/rootd/rootd/internal/pagename"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pagename"
 )
 
 // manualData is a page of the manual.

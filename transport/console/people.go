@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // peopleData is one page of the people.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // functions are the template functions. Most of them format numbers and times.

@@ -1,6 +1,6 @@
 package problem
 
-import "github.com/rootd/rootd/internal/human"
+import "github.com/rootd/rootd/transport/human"
 
 // MostShown is how many problems of a numerous kind an operator sees in one list.
 const MostShown = 5

@@ -15,8 +15,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/guard"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/wait"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/record"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // Compare returns what differs between the records of two states. It lists up to limit of them; 0: all.

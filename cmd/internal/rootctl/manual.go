@@ -17,7 +17,7 @@ import (
 
 	"github.com/rootd/rootd/docs"
 	"github.com/rootd/rootd/fsm/build"
-	"github.com/rootd/rootd/internal/pagename"
+	"github.com/rootd/rootd/transport/pagename"
 	"github.com/rootd/rootd/transport/safefs"
 )
 

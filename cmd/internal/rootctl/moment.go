@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // parseMoment reads the value of --at. Without a zone, a time is in that of now. Without a date, it is the last such time. A date alone is

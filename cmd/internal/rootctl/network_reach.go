@@ -3,8 +3,8 @@ package rootctl
 import (
 	"slices"
 
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // printEffects prints who gains and who loses access, and then the warnings. The answer to the change does not repeat them.

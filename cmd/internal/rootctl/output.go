@@ -12,7 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 )
 

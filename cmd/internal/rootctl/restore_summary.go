@@ -8,9 +8,9 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 const planHasChanged = "\nThe plan has changed while it waited for your answer, so nothing was done. This is the new one:\n"

@@ -8,8 +8,8 @@ import (
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/lastseen"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 	"github.com/rootd/rootd/transport/problem"
 )

@@ -24,9 +24,9 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/packetpath/internal/reach"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/vl2/policy"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rootd/rootd/internal/human"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/geo"
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/input"
 )
 

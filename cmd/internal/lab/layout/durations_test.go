@@ -11,7 +11,7 @@ import (
 // TestOneParserOfDurations keeps Go's parser, which has no days, out of the flags, settings and files of rootd and rootctl.
 func TestOneParserOfDurations(t *testing.T) {
 	allowed := []string{
-		"internal/human/duration.go",
+		"transport/human/duration.go",
 		"fsm/settings.go", // for the entries of the log, which all versions must read in the same way
 	}
 	load().calls(func(file, of, name string, at token.Position, args []ast.Expr) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/internal/human"
+	"github.com/rootd/rootd/transport/human"
 )
 
 const day = human.Day
