@@ -6,19 +6,40 @@ import "github.com/rootd/rootd/transport/vl1"
 // after a restart of the client, it can be a port of the old process. asked is the device's last request to this member, or nil. The
 // result is false if no path leads to the device.
 func (m *Messenger) PushRevocations(controller, device vl1.Address, asked *NetworkRequest, payload []byte) bool {
+	return m.pushOnAllPaths(controller, device, asked, vl1.VerbNetworkCredentials, payload)
+}
+
+// AskForReceipt sends an ECHO on the paths of [Messenger.PushRevocations]. If the payload is a network ID and eight more bytes, the answer
+// goes to [ReportReceiver.Configured].
+func (m *Messenger) AskForReceipt(controller, device vl1.Address, asked *NetworkRequest, payload []byte) bool {
+	return m.pushOnAllPaths(controller, device, asked, vl1.VerbEcho, payload)
+}
+
+// FollowsHello reports whether the device of a request has sent a HELLO just before it, as a client does when it starts. Any goroutine
+// may call it.
+func (r *Root) FollowsHello(q *NetworkRequest) bool {
+	const within = 7000 // ms; a client looks at its networks every five seconds
+	s := r.sessions.get(q.Device.Address)
+	return s != nil && r.clock()-s.reach.HelloMs() < within
+}
+
+func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *NetworkRequest, verb vl1.Verb, payload []byte) bool {
 	w := m.w
 	w.begin()
 	if w.root.fenced.Load() {
 		return false
 	}
 	packet := func() vl1.Packet {
-		return append(w.packetFrom(controller, device, vl1.VerbNetworkCredentials), payload...)
+		return append(w.packetFrom(controller, device, verb), payload...)
 	}
 	if asked != nil && asked.upstream {
 		return m.reply(asked, packet()) || m.push(controller, device, packet)
 	}
 	s := w.root.sessions.get(device)
 	if s != nil && w.root.upstreamOf(device) == nil && w.sendOnPathsInUse(controller, s, asked, packet) {
+		if verb == vl1.VerbNetworkCredentials && controller == w.root.self.Address {
+			s.told.Store(uint32(w.now))
+		}
 		if _, other := w.elsewhere(device, s); other && controller == w.root.self.Address {
 			m.sendThroughItsMember(s, packet())
 		}
@@ -47,9 +68,7 @@ func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session, asked *Net
 		return false
 	}
 	key := &s.key
-	if controller == w.root.self.Address {
-		s.told.Store(uint32(w.now))
-	} else {
+	if controller != w.root.self.Address {
 		c := w.contactOf(controller, s.id)
 		if c == nil {
 			return false

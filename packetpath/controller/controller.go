@@ -13,8 +13,8 @@
 //	first_policy.go  sends the first policy of a large network in two steps
 //	reasons.go       why devices get a push, and the priority and the retries of each reason
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
-//	shutout.go       lists the devices whose certificates must be revoked; shutout_config.go stops those of bulk work at once
-//	revoke.go        sends and repeats revocations; revoke_order.go decides which go first
+//	shutout.go       lists the devices whose certificates must be revoked; shutout_config.go closes their configurations
+//	revoke.go        sends revocations; revoke_ledger.go records which a device may lack, revoke_order.go which go first
 //	reroute.go       makes a running device take another gateway for a route; hop_users.go logs which routes it may hold
 //	next_hops.go     gives a device virtual next hops; lasting_routes.go keeps them in place, route_history.go below feature level 7
 //	hop_config.go    what next hops add to a configuration; hop_redirects.go has the rules that bind them to gateways
@@ -102,9 +102,12 @@ type Controller struct {
 	messages      messageQueue // for which somebody waits
 	calls         messageQueue // of the roll call
 
-	reminders  chan reminder
-	anyShutOut atomic.Bool // there are revocations to repeat
-	started    atomic.Bool
+	reminders     chan reminder
+	receipts      chan receipt
+	remindersLost atomic.Bool // the queue was full
+	leavers       leavers
+	anyShutOut    atomic.Bool // there are revocations to repeat
+	started       atomic.Bool
 
 	presented    chan presented
 	presentUntil atomic.Int64 // devices were asked for certificates, which may arrive until this [wait.Millis]; 0: they were not
@@ -153,6 +156,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluste
 		deliveries: newDeliveries(), messages: make(messageQueue, 64), calls: make(messageQueue, 64), news: make(chan network.Asked, newsQueue),
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
+		receipts:      make(chan receipt, knownQueue),
 		helpWanted:    make(chan struct{}),
 		confirmations: make(chan confirmation, knownQueue),
 		addressLists:  make(chan pushedAddresses, addressListQueue),
@@ -257,6 +261,7 @@ func (w *worker) request(ctx context.Context, q *packetpath.NetworkRequest) {
 		atomic.AddUint64(&w.counters.Denied, 1)
 		w.rerouter.forRefusal(seen, &q.Request)
 		w.deny(state, q)
+		w.closeIfOpen(q, seen)
 	case w.clock.doubtful(): // the device asks again in five seconds
 	case w.askForCertificate(state, q, seen):
 	default:

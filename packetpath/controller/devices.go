@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// device is the local state of a device that has asked this member for a network. A member has millions, so it is one allocation of 192
+// device is the local state of a device that has asked this member for a network. A member has millions, so it is one allocation of 208
 // bytes. The pointers come first, because the garbage collector stops reading after the last one.
 type device struct {
 	certificates atomic.Pointer[certificates] // nil: none
@@ -34,6 +34,7 @@ type device struct {
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
 	nextCall   atomic.Int64 // the same: when the roll call may call it again
 
+	closedAt   atomic.Int64 // time of the last closed configuration that it was sent, ms
 	membership atomic.Int64 // issue time of its latest certificate of membership, ms
 	repeated   repeatedRequests
 

@@ -29,12 +29,13 @@ func (c *Controller) Started() bool { return c.started.Load() }
 func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	state := c.view.State()
 	f := &follower{Controller: c, ctx: ctx, root: root, old: state.Networks, shutOut: shutOut{}, outboxes: map[recipientOf]*outbox{}}
+	f.locator = root.NewMessenger()
 	defer f.asking.Wait()
 	f.lastReturn, f.certificateOffset, f.clockLead = lastReturn(state), state.Offsets.Certificates, c.clock.peek()-wait.Millis()
 	f.gateways = c.health.Of(state)
 	c.history.advance(routeBasis{f.old, f.gateways})
 	f.shutOut.load(state)
-	f.shutOut.rank(f.ranker(state))
+	f.noteLeavers(f.old)
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
 	c.started.Store(true)
@@ -44,10 +45,12 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 		case <-ctx.Done():
 			return
 		case r := <-c.reminders:
-			f.queueReminder(r)
+			f.takeReminder(r)
 			if changed != nil {
 				tick, changed = wait.NextTick(followEvery), nil
 			}
+		case r := <-c.receipts:
+			f.takeReceipt(r)
 		case <-changed:
 			tick, changed = wait.NextTick(followEvery), nil
 		case now := <-tick:
@@ -60,6 +63,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 			if now.Sub(cleaned) > cleanEvery {
 				cleaned = now
 				f.shutOut.expire(state)
+				f.expireLeavers()
 				c.history.expire(c.steady())
 				c.unconfiguredDevices() // the table must shrink also if nobody asks for problems
 				c.counters.online.Store(int64(c.devices.expire(c.steady())))
@@ -73,11 +77,6 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 
 // mayRest reports whether nothing is due within [wait.Rest], unless the log changes.
 func (f *follower) mayRest() bool {
-	for _, list := range f.shutOut {
-		if len(list.unsent) > 0 {
-			return false
-		}
-	}
 	return len(f.outboxes) == 0 && f.firstSteps.isEmpty()
 }
 
@@ -85,14 +84,16 @@ type follower struct {
 	*Controller
 	ctx        context.Context
 	root       *packetpath.Root
-	old        *network.Set // the state that devices were last notified of
-	lastReturn int64        // when a member last came up in that state, ms
+	locator    *packetpath.Messenger // it sends nothing
+	old        *network.Set          // the state that devices were last notified of
+	lastReturn int64                 // when a member last came up in that state, ms
 	shutOut    shutOut
 	outboxes   map[recipientOf]*outbox
 	gateways   *gateway.HealthTable // that devices were last notified of
 
-	lansChecked time.Time
-	asking      sync.WaitGroup // see [follower.askMembers]
+	receiptNumber uint32 // the latest one
+	lansChecked   time.Time
+	asking        sync.WaitGroup // see [follower.askMembers]
 
 	certificateOffset int64 // of that state
 	clockLead         int64 // of the clock over [wait.Millis], in the last round
@@ -158,6 +159,7 @@ func (f *follower) changes(state *fsm.State) {
 			f.shutOut.repeat(n.ID, state.CertificateTime())
 		}
 	}
+	f.noteLeavers(old)
 	f.revoke(wait.Millis()) // before the pushes, which take seconds after a large change
 	for d := range next.ChangedDevices(old.Changed()) {
 		was, _ := old.Device(d.Network, d.Address)
@@ -167,8 +169,7 @@ func (f *follower) changes(state *fsm.State) {
 		if n, ok := next.Network(k.network); ok && n.HasGateway(k.device) {
 			f.routesChanged(n.ID)
 		}
-		was, _ := old.Device(k.network, k.device)
-		f.refuse(k, was)
+		f.toDevice(k, reasonRefusal)
 	}
 	for _, id := range deleted {
 		f.deliveries.toDeletedNetwork(id, old, f.changedAt())
@@ -220,7 +221,7 @@ func (f *follower) deviceChanged(state *fsm.State, was, d *network.Device) {
 	case d.Authorized:
 		f.toDevice(k, reasonDevice)
 	case was != nil && was.Authorized:
-		f.refuse(k, was)
+		f.toDevice(k, reasonRefusal)
 	}
 }
 

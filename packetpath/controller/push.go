@@ -73,8 +73,7 @@ func (w *worker) deliver(ctx context.Context, a *attempt) {
 	case a.reasons.has(reasonDeletion):
 		w.pushDeletion(ctx, a, signer)
 	case a.reasons.has(reasonRefusal):
-		w.count(ctx, a, w.pushRefusal(state, a.deviceKey), &w.counters.ShutOut)
-		w.deliveries.end(a)
+		w.pushShutOut(ctx, a, state, signer)
 	default:
 		w.deliveries.end(a)
 	}
@@ -213,6 +212,13 @@ var _ packetpath.ReportReceiver = (*Controller)(nil)
 
 // Configured implements [packetpath.ReportReceiver].
 func (c *Controller) Configured(device vl1.Address, id vl2.NetworkID, update uint64) {
+	if update>>32 == receiptMark {
+		select {
+		case c.receipts <- receipt{recipientOf{id.Controller(), device}, uint32(update)}:
+		default: // the revocations are repeated
+		}
+		return
+	}
 	select {
 	case c.confirmations <- confirmation{deviceKey{id, device}, update}:
 	default: // the push is repeated

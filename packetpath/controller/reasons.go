@@ -52,8 +52,10 @@ type schedule struct {
 var (
 	quickRetries = seconds(1.5, 3, 6, 12, 24)
 	// A member that is busy with a large network reads confirmations late.
-	bulkRetries  = seconds(3, 9, 27)
-	checkRetries = seconds(0.5, 0.5, 0.5, 0.5, 0.5, 0.5)
+	bulkRetries = seconds(3, 9, 27)
+	// Until a device that is shut out has its closed configuration, those that lack its revocation accept it.
+	closingRetries = seconds(0.5, 0.5, 1, 1, 1, 3, 6)
+	checkRetries   = seconds(0.5, 0.5, 0.5, 0.5, 0.5, 0.5)
 
 	// A device that is between two members misses a push, and a member often fails together with a gateway. So members look for such
 	// devices until each of them has asked by itself. Each round also repeats the announcement of next hops.
@@ -70,7 +72,7 @@ var schedules = [reasonCount]schedule{
 	reasonGateway:         {name: "gateway", priority: priorityRoutes, retries: quickRetries, rounds: gatewayRounds, onlyRoutes: true},
 	reasonDevice:          {name: "device", priority: priorityDevice, retries: quickRetries},
 	reasonDeviceTags:      {name: "device_tags", priority: priorityDevice, retries: quickRetries, rounds: tagRounds},
-	reasonRefusal:         {name: "refusal", priority: priorityDevice}, // clients confirm no refusal
+	reasonRefusal:         {name: "refusal", priority: priorityDevice, retries: closingRetries},
 	reasonCheck:           {name: "check", priority: priorityDevice, retries: checkRetries},
 	reasonLAN:             {name: "lan", priority: priorityRoutes, retries: quickRetries, onlyRoutes: true},
 	reasonNetwork:         {name: "network", priority: priorityBulk, retries: bulkRetries},

@@ -22,20 +22,26 @@ type shutOut map[vl2.NetworkID]*revocations
 
 // revocations are those of one network.
 type revocations struct {
+	network  vl2.NetworkID
 	byDevice map[vl1.Address]*revocation
-	all      []*revocation // see [revocations.sort]
-	unsent   []*revocation // the last one is sent first
-	unranked []*revocation // see [shutOut.rank]
-	held     []*revocation // these are not in all or unsent: see [revocations.review]
-	untidy   bool          // all and unsent have withdrawn revocations
+	ledgers  map[vl1.Address]*ledger // of the devices that must hold them
+
+	// [revocations.review] brings these up to date.
+	order      []*revocation // see [byUrgency]
+	added      []*revocation // since the last review
+	isUnsorted bool
+
+	hasNews bool  // all ledgers may lack a revocation: see [follower.enrol]
+	since   int64 // time of the log entry behind that, ms; 0: there is none
+
+	slots         int   // so far
+	retired, free []int // slots of withdrawn revocations; the free ones are zero in all ledgers
 
 	// Times are those of [wait.Millis].
-	sentMS     [rankSingle + 1]int64 // when the last round of each rank was sent
-	reviewedMS int64
-	askedMS    int64
-	turns      [2]int // of the next reminder among the urgent revocations, and among the others
+	reviewedMS, enrolledMS, askedMS int64
 
-	spread packetpath.Bucket // see [revocations.noteRound]
+	latestSingles []int64           // thresholds: see [revocations.findSingles]
+	spread        packetpath.Bucket // see [revocations.allowSpreading]
 	// scriptUntilMS is the time until which no revocation spreads, because too many small changes have followed each other.
 	scriptUntilMS int64
 
@@ -46,11 +52,14 @@ type revocations struct {
 type revocation struct {
 	network   vl2.NetworkID
 	device    vl1.Address
+	slot      int // its place in each [ledger]
 	threshold int64
 	noticed   int64 // when this member learned of it
 	settled   int64 // when all members had learned of it; 0: not yet
-	withdrawn bool  // the device is authorized again, or a later revocation replaces this one
-	rank      rank
+	withdrawn bool  // the device is authorized again, or another revocation replaces this one
+	activity  activity
+	isSingle  bool // it is not a part of bulk work
+	isOld     bool // it is from before the start of this member
 	hadKey    bool // it replaces the revocation of a device that had asked
 	keyless   bool // the device has never asked for the network, as far as the log shows
 
@@ -59,7 +68,7 @@ type revocation struct {
 	spreading, plain []byte // signed, or nil: see [Controller.sign]
 }
 
-// load lists the devices that were shut out before this member started. They are only repeated as reminders.
+// load lists the devices that were shut out before this member started.
 func (s shutOut) load(state *fsm.State) {
 	nets := state.Networks
 	s.addLogged(state, 0)
@@ -75,7 +84,10 @@ func (s shutOut) load(state *fsm.State) {
 		}
 	}
 	for _, list := range s {
-		list.unsent = nil
+		list.since = 0
+		for _, r := range list.added {
+			r.isOld = true
+		}
 	}
 }
 
@@ -191,35 +203,57 @@ func (s shutOut) addLogged(state *fsm.State, index uint64) {
 	}
 }
 
-// add lists a device, and queues its revocation.
+// add lists a device. All others then lack its revocation.
 func (s shutOut) add(id vl2.NetworkID, device vl1.Address, threshold, logTime int64) {
 	list := s[id]
 	if list == nil {
-		list = &revocations{byDevice: map[vl1.Address]*revocation{}}
+		list = &revocations{network: id, byDevice: map[vl1.Address]*revocation{}, ledgers: map[vl1.Address]*ledger{}}
 		s[id] = list
 	}
 	r := &revocation{network: id, device: device, threshold: threshold, noticed: logTime}
 	if before := list.byDevice[device]; before != nil {
-		r.threshold = max(threshold, before.threshold)
-		r.hadKey = before.hadKey || (before.rank != 0 && !before.keyless) // one without a rank is from the same change
-		s.withdraw(id, device)
+		r.threshold, r.isSingle = max(threshold, before.threshold), before.isSingle
+		r.hadKey = before.hadKey || before.activity != neverCame
 	}
-	list.unranked = append(list.unranked, r)
-	list.byDevice[device], list.all, list.unsent = r, append(list.all, r), append(list.unsent, r)
+	list.insert(r)
+	list.added, list.since = append(list.added, r), logTime
+}
+
+// insert gives a revocation a slot, and replaces the one that its device has.
+func (l *revocations) insert(r *revocation) {
+	l.withdraw(r.device)
+	if last := len(l.free) - 1; last >= 0 {
+		r.slot, l.free = l.free[last], l.free[:last]
+	} else {
+		r.slot = l.slots
+		l.slots++
+	}
+	l.byDevice[r.device], l.isUnsorted = r, true
 }
 
 func (s shutOut) withdraw(id vl2.NetworkID, device vl1.Address) {
-	if list := s[id]; list != nil && list.byDevice[device] != nil {
-		list.byDevice[device].withdrawn, list.untidy = true, true
-		delete(list.byDevice, device)
+	if list := s[id]; list != nil {
+		list.withdraw(device)
 	}
 }
 
-// repeat queues the revocations of a network again. They then cover all certificates from before logTime.
+func (l *revocations) withdraw(device vl1.Address) {
+	if r := l.byDevice[device]; r != nil {
+		r.withdrawn, l.isUnsorted, l.retired = true, true, append(l.retired, r.slot)
+		delete(l.byDevice, device)
+	}
+}
+
+// has reports whether a device is listed.
+func (s shutOut) has(k deviceKey) bool {
+	return s[k.network] != nil && s[k.network].byDevice[k.device] != nil
+}
+
+// repeat replaces the revocations of a network by ones that cover all certificates from before logTime.
 func (s shutOut) repeat(id vl2.NetworkID, logTime int64) {
 	if list := s[id]; list != nil {
-		for _, r := range slices.Clone(list.all) {
-			if !r.withdrawn {
+		for _, r := range slices.Collect(maps.Values(list.byDevice)) {
+			if r.rank() != rankHeld || !r.keyless {
 				s.add(id, r.device, logTime-1, logTime)
 			}
 		}
@@ -235,7 +269,7 @@ func (s shutOut) expire(state *fsm.State) {
 			window = n.EffectiveWindow()
 		}
 		for _, r := range list.byDevice {
-			if r.settled != 0 && r.rank == rankHeld { // all members have had a minute to log the device
+			if r.settled != 0 && r.rank() == rankHeld && r.keyless { // all members have had a minute to log the device
 				s.withdraw(id, r.device)
 			}
 			if r.settled == 0 && heard > r.noticed {
@@ -245,17 +279,22 @@ func (s shutOut) expire(state *fsm.State) {
 				s.withdraw(id, r.device)
 			}
 		}
-		list.tidy()
+		list.freeSlots()
+		if len(list.byDevice) == 0 {
+			list.closeLedgers(func(*ledger) bool { return true })
+		}
 	}
 	maps.DeleteFunc(s, func(_ vl2.NetworkID, list *revocations) bool { return len(list.byDevice) == 0 })
 }
 
-// tidy removes the withdrawn revocations.
-func (l *revocations) tidy() {
-	if l.untidy {
-		withdrawn := func(r *revocation) bool { return r.withdrawn }
-		l.all, l.unsent, l.untidy = slices.DeleteFunc(l.all, withdrawn), slices.DeleteFunc(l.unsent, withdrawn), false
+// freeSlots makes the slots of withdrawn revocations usable again.
+func (l *revocations) freeSlots() {
+	for _, d := range l.ledgers {
+		for _, slot := range l.retired {
+			d.setCopies(slot, 0)
+		}
 	}
+	l.free, l.retired = append(l.free, l.retired...), nil
 }
 
 // acceptedFor returns how long, in ms, a certificate is accepted after it was signed. That is longer than the window, because the

@@ -1,63 +1,105 @@
 package controller
 
 import (
-	"math/rand/v2"
+	"context"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// A client keeps its configuration after a refusal, and the revocations of bulk work take minutes. So a device that bulk work shuts out
-// also gets a closed configuration: it has no certificate, and its rules drop every frame. That stops an unchanged client at once. Only
-// the revocation stops one that ignores it, or that misses it.
+// A client keeps its configuration after a refusal, and other clients forget revocations. So a device that is shut out must hold a closed
+// configuration: it has no certificate, and its rules drop every frame. An unchanged client stores it, and then stays out whatever the
+// others know. Only the revocation stops a client that ignores it.
 
-// refuse tells a device that it is no longer in its network. was is its former record, or nil.
-func (f *follower) refuse(k deviceKey, was *network.Device) {
-	if was == nil || !was.Authorized || !was.HasKey || !f.shutOut.isInBulk(k) || !f.reaches(k) {
-		f.toDevice(k, reasonRefusal)
-		return
-	}
-	since := f.changedAt()
-	f.messages.send(f.ctx, func(w *worker) {
-		w.pushClosed(was)
-		w.out.Flush() // another worker may send the refusal, and a configuration after it would show the network as "OK"
-		w.deliveries.toDevice(k, reasonRefusal, since, time.Now())
-	})
+// leavers has the last record of each device that is shut out, for as long as its certificates are accepted. Only the follower changes it.
+type leavers struct {
+	all sync.Map // deviceKey to *network.Device
 }
 
-// isInBulk reports whether the revocation of a device is a part of bulk work.
-func (s shutOut) isInBulk(k deviceKey) bool {
-	list := s[k.network]
-	return list != nil && list.byDevice[k.device] != nil && list.byDevice[k.device].rank != rankSingle
+func (l *leavers) find(k deviceKey) (was *network.Device, ok bool) {
+	v, _ := l.all.Load(k)
+	was, ok = v.(*network.Device)
+	return was, ok
 }
 
-func (w *worker) pushClosed(was *network.Device) {
-	nets, signer := w.view.State().Networks, w.signer(was.Network)
-	n, exists := nets.Network(was.Network)
-	if signer == nil || !exists || n.Public || nets.DeviceOrEmpty(n.ID, was.Address).Authorized {
-		return
+// noteLeavers stores the records of the devices that have just been listed. old is the state before that. A device that was forgotten before
+// this member started gets a record without addresses.
+func (f *follower) noteLeavers(old *network.Set) {
+	for id, list := range f.shutOut {
+		for _, r := range list.added {
+			if was := old.DeviceOrEmpty(id, r.device); was.Authorized {
+				f.leavers.all.Store(deviceKey{id, r.device}, was)
+			} else {
+				f.leavers.all.LoadOrStore(deviceKey{id, r.device}, was)
+			}
+		}
 	}
-	seen := w.devices.get(deviceKey{n.ID, was.Address})
+}
+
+func (f *follower) expireLeavers() {
+	for k := range f.leavers.all.Range {
+		if !f.shutOut.has(k.(deviceKey)) {
+			f.leavers.all.Delete(k)
+		}
+	}
+}
+
+// closeIfOpen plans the closed configuration for a refused device whose request names another one. The device was offline when it was
+// shut out, or a member that was cut off has served it since.
+func (w *worker) closeIfOpen(q *packetpath.NetworkRequest, seen *device) {
+	k := deviceKey{q.Network, q.Device.Address}
+	was, isListed := w.leavers.find(k)
+	if isListed && (!was.HasKey || was.Key == q.Device.Key) && q.Time != 0 && q.Time != seen.closedAt.Load() {
+		w.deliveries.toDevice(k, reasonRefusal, 0, time.Now())
+	}
+}
+
+// pushShutOut sends the closed configuration, until the device confirms it. The refusal follows, because a configuration makes the client
+// show the network as "OK".
+func (w *worker) pushShutOut(ctx context.Context, a *attempt, state *fsm.State, signer *vl1.SecretIdentity) {
+	needsConfirmation := w.pushClosed(a, state, signer)
+	w.count(ctx, a, w.pushRefusal(state, a.deviceKey), &w.counters.ShutOut)
+	if needsConfirmation {
+		w.deliveries.sent(a, 0, time.Now())
+	} else {
+		w.deliveries.end(a)
+	}
+}
+
+func (w *worker) pushClosed(a *attempt, state *fsm.State, signer *vl1.SecretIdentity) (sent bool) {
+	n, exists := state.Networks.Network(a.network)
+	was, isListed := w.leavers.find(a.deviceKey)
+	if !exists || !isListed || n.Public || state.Networks.DeviceOrEmpty(n.ID, a.device).Authorized {
+		return false
+	}
+	seen := w.devices.get(a.deviceKey)
 	config, ok := closedConfig(n, was, seen.routes.Load())
 	if !ok {
-		return
+		return false
 	}
 	config.Time = w.issue(seen, was, 0)
-	update := uint64(rand.Uint32()) // a client ignores an update whose ID it has seen
-	vl2.Chunks(n.ID, update, vl2.AppendConfig(w.space.config, &config), signer, func(chunk []byte) {
-		w.out.Push(signer.Address, was.Address, vl1.VerbNetworkConfig, chunk)
+	seen.closedAt.Store(config.Time)
+	sent = true
+	vl2.Chunks(n.ID, uint64(a.update), vl2.AppendConfig(w.space.config, &config), signer, func(chunk []byte) {
+		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent
 	})
+	return sent
 }
 
 // closedConfig keeps the addresses, the routes and the DNS servers of a device. Otherwise the traffic of an exit node's user would go to
-// the internet directly. So there is no such configuration for a device whose routes are unknown.
+// the internet directly. So there is no such configuration for a device whose routes or addresses are unknown.
 func closedConfig(n *network.Entry, was *network.Device, held *routeState) (c vl2.Config, ok bool) {
 	var routes []vl2.Route
 	switch {
+	case len(n.Addresses(was)) == 0 && gateway.HasRoutes(n.Network):
+		return c, false
 	case held != nil && held.digest != 0 && !held.interim && !held.unknown:
 		routes = held.routes
 	case gateway.HasRoutes(n.Network) && held != noGateways:

@@ -72,21 +72,13 @@ func TestRemindersEnd(t *testing.T) {
 	w.Expire(99, 9*hourMS)
 	list := shutOut{}
 	list.load(at(9*hourMS, 8000))
+	list[id].review(someTimeMS, all(offline))
 	list.expire(at(9*hourMS, 8000))
 	list.expire(at(19*hourMS, 8000))
 	list.expire(at(20*hourMS, 20*hourMS))
 	list.expire(at(20*hourMS+network.DefaultWindow.Milliseconds()*5/4, 20*hourMS))
-	if list[id] == nil {
+	if list[id] == nil || len(list[id].byDevice) != 20 {
 		t.Fatal("the reminders end while devices accept the certificates")
-	}
-	reminded := map[vl1.Address]bool{}
-	for range 3 {
-		for _, r := range list[id].toRepeat(true) {
-			reminded[r.device] = true
-		}
-	}
-	if once := len(list[id].toRepeat(false)); len(reminded) != 20 || once != 20 {
-		t.Errorf("three routine reminders have %d revocations, another one has %d; want 20", len(reminded), once)
 	}
 	if list.expire(at(21*hourMS, 21*hourMS)); len(list) != 0 {
 		t.Error("the reminders never end")
@@ -97,9 +89,10 @@ func TestRemindersEnd(t *testing.T) {
 func TestRepeatCoversLaterCertificates(t *testing.T) {
 	list := shutOut{}
 	list.add(1, 1, 10_000, 0)
-	list[1].nextRound(revokeEvery)
+	list[1].review(someTimeMS, all(running))
 	list.repeat(1, hourMS)
-	if round := list[1].nextRound(2 * revokeEvery); len(round) != 1 || round[0].threshold != hourMS-1 {
-		t.Errorf("the next round is %+v, want one revocation up to %d", round, hourMS-1)
+	list[1].review(someTimeMS, all(running))
+	if order := list[1].sendable(); len(order) != 1 || order[0].threshold != hourMS-1 {
+		t.Errorf("the list is %+v, want one revocation up to %d", order, hourMS-1)
 	}
 }
