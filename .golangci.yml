@@ -75,7 +75,7 @@ linters:
             - pkg: io/ioutil
               desc: use io and os
         testing:
-          files: ["!$test", "!**/cmd/internal/lab/rig/*.go", "!**/roottest/*.go"]
+          files: ["!$test", "!**/cmd/internal/lab/rig/*.go", "!**/cmd/internal/lab/world/*.go", "!**/roottest/*.go"]
           deny:
             - pkg: testing$
               desc: declare the interface that is needed
@@ -178,6 +178,8 @@ linters:
         text: golang.org/x/crypto/salsa20/salsa is deprecated
       - path: _test\.go
         linters: [unparam, errcheck, bodyclose]
+      - path: ^cmd/internal/lab/world/ # it runs only in tests, and in virtual time
+        linters: [forbidigo, gochecknoinits]
       - path: ^(cmd|scripts)/
         linters: [forbidigo]
         text: context.Background|os.Exit

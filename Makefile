@@ -88,8 +88,8 @@ test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
 
 # If a package is named on its command line, Go holds the output back until all its tests have ended.
 .PHONY: test-package
-test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/internal/daemon [TIMEOUT=40m] [PARALLEL=4]
-	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/internal/daemon)) && $(TEST_ALL)
+test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/internal/lab/world [TIMEOUT=40m] [PARALLEL=4]
+	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/internal/lab/world)) && $(TEST_ALL)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones
@@ -144,12 +144,12 @@ api-promise: api ## Promise the exported Go API as it is now, for a release
 
 .PHONY: nearest
 nearest: ## Steer devices in all cities to twelve members in virtual time, then keep calm [DEVICES=5000] [CALM=5m] [DATABASE=no|exact|wrong]
-	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/internal/lab/world \
 		-globe.devices $(or $(DEVICES),5000) -globe.calm $(or $(CALM),5m)
 
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
-	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/lab/world \
 		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h -world.deliveries 50
 
 .PHONY: replay
@@ -163,17 +163,17 @@ crowd: ## Run six and six members and a crowd through deaths, upgrades and a res
 
 .PHONY: damage
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
-	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
+	@$(TEST) ./cmd/internal/lab/world -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
 
 .PHONY: weather
 weather: ## Run two clusters of six through loss, queues and dead links in virtual time, and count their idle bytes [WEATHER=1h] [SEEDS=3] [SEED=1]
-	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/internal/lab/world \
 		-world.weather $(or $(WEATHER),1h) -world.seeds $(or $(SEEDS),3) -world.seed $(or $(SEED),1)
 
 .PHONY: disasters
 disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1] [RELEASE=e1fbaa18]
 	@$(call build-release,$(RELEASE)); \
-	$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1) \
+	$(TEST) ./cmd/internal/lab/world -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1) \
 		-world.releases "$$dir/bin"
 
 .PHONY: sites
@@ -319,7 +319,7 @@ pairs: ## Run the commands of a release with both rootctls against both rootds, 
 
 .PHONY: release-data
 release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=e1fbaa18] FILE=x.tar.gz
-	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/daemon/testdata/NAME.tar.gz))
+	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/lab/world/testdata/NAME.tar.gz))
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
 		$(TEST) ./cmd/internal/lab/e2e -run TestWriteReleaseData -v
@@ -339,7 +339,7 @@ check-checker: ## Show that make check finds two known faults, in a build that h
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]
-	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/internal/daemon -world.rescues 20
+	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/internal/lab/world -world.rescues 20
 	@ROOTD_RESCUE_CLIENTS=$(if $(filter file,$(origin CLIENTS)),5000,$(CLIENTS)) ROOTD_RESCUE_ALONE=$(or $(ALONE),10m) $(GO) test ./cmd/internal/rootctl -count=1 -timeout 1h -run TestRescueForReal -v
 
 .PHONY: drain

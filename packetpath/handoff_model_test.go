@@ -8,7 +8,7 @@ import (
 // This is the protocol of a handoff as a small state machine, so that a test can run all orders of events. Any message may be late or lost,
 // but messages from M to the client arrive in order. Either member may crash at any moment, the client may not reach the target, and the
 // log may be slow. There is no time in it: a timeout may fire whenever something waits, so the result does not depend on the values of the
-// real timers. Tests in cmd/internal/daemon run the real code through the same crashes (TestTargetDiesDuringHandoff and those beside it).
+// real timers. Tests in cmd/internal/lab/world run the real code through the same crashes (TestTargetDiesDuringHandoff and those beside it).
 
 type oldPhase uint8
 

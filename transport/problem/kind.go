@@ -7,7 +7,7 @@
 //
 //  1. Declare its [Kind] in the file of its area, such as backups.go.
 //  2. Return [Kind.New] from the method ListProblems of the part that detects it, for as long as the problem lasts.
-//  3. Stage it in cmd/internal/daemon/world_problems_stages_test.go, and run UPDATE_DOCS=1 go test ./cmd/internal/daemon -run ProblemsDocument.
+//  3. Stage it in cmd/internal/lab/world/problems_stages_test.go, and run UPDATE_DOCS=1 go test ./cmd/internal/daemon -run ProblemsDocument.
 package problem
 
 import (

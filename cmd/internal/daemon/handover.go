@@ -86,8 +86,8 @@ type retired struct {
 
 func (r *retired) Error() string { return r.why.Error() }
 
-// succession is what a handover needs of the operating system. See [handover.Process]. Tests hand over within one process.
-type succession interface {
+// Succession is what a handover needs of the operating system. See [handover.Process]. A simulator hands over within one process.
+type Succession interface {
 	Share() (sockets []handover.Shared, done func(), err error)
 	Start(file string, sockets []handover.Shared) (*handover.Successor, error)
 	Abort(s *handover.Successor) handover.Exit
@@ -96,7 +96,7 @@ type succession interface {
 	Disown()
 }
 
-// thisProcess is the real [succession].
+// thisProcess is the real [Succession].
 type thisProcess struct{ *handover.Process }
 
 func (thisProcess) Abort(s *handover.Successor) handover.Exit { return s.Abort() }

@@ -68,7 +68,7 @@ type member struct {
 	outgoing http.RoundTripper // of webhooks; nil: the usual one
 
 	process     *handover.Process       // nil in tests, where members share one
-	succession  succession              // nil: no process can take over
+	succession  Succession              // nil: no process can take over
 	predecessor *handover.Channel       // to the process that this one replaces; nil: none
 	serves      chan struct{}           // closed when this process reads from the sockets
 	release     context.CancelCauseFunc // ends [member.serve]

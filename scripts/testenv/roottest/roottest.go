@@ -1,5 +1,5 @@
 // Package roottest runs the packet paths of the members of a root in one process, in real or in virtual time. Their log has one writer and
-// no Raft, and their links have no encryption. The worlds in cmd/internal/daemon are for tests that need whole members.
+// no Raft, and their links have no encryption. The worlds in cmd/internal/lab/world are for tests that need whole members.
 package roottest
 
 import (

@@ -39,16 +39,16 @@ var claims = map[string][]claim{
 	"a device in a network": {
 		{
 			can, "reach the other devices and the services of that network, as its rules allow",
-			"daemon.TestOutStaysOutInPartition admin.TestExplainAgreesWithClients services.TestConnections services.TestRules",
+			"world.TestOutStaysOutInPartition admin.TestExplainAgreesWithClients services.TestConnections services.TestRules",
 		},
 		{cannot, "change the network", "e2e.TestDeviceCannotChangeItsNetwork"},
 	},
 	"a root of the upstream": {
-		{can, "see which of its devices talk to the cluster", "daemon.TestRightsOfAForeignRoot"},
-		{can, "keep new ones from finding it", "daemon.TestRightsOfAForeignRoot"},
-		{can, "with its planet's key, name other roots", "daemon.TestUpstreamPlanetUpdates"},
-		{cannot, "read or forge packets", "daemon.TestRightsOfAForeignRoot"},
-		{cannot, "make the cluster store an invalid identity", "daemon.TestUpstreamDistrustsAnswers"},
+		{can, "see which of its devices talk to the cluster", "world.TestRightsOfAForeignRoot"},
+		{can, "keep new ones from finding it", "world.TestRightsOfAForeignRoot"},
+		{can, "with its planet's key, name other roots", "world.TestUpstreamPlanetUpdates"},
+		{cannot, "read or forge packets", "world.TestRightsOfAForeignRoot"},
+		{cannot, "make the cluster store an invalid identity", "world.TestUpstreamDistrustsAnswers"},
 	},
 	"a login to the console": {
 		{can, "what its role allows", "console.TestRoles e2e.TestRolesAtThePages"},

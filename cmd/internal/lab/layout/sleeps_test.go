@@ -16,9 +16,6 @@ func TestSleeps(t *testing.T) {
 	r := load()
 	packages := map[string]map[string]*ast.File{}
 	for file, syntax := range r.code {
-		if !strings.HasSuffix(file, "_test.go") {
-			continue
-		}
 		key := path.Join(path.Dir(file), syntax.Name.Name)
 		if packages[key] == nil {
 			packages[key] = map[string]*ast.File{}

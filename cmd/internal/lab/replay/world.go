@@ -20,7 +20,7 @@ import (
 )
 
 // worldPackage has the tests that run whole members.
-const worldPackage = "github.com/rootd/rootd/cmd/internal/daemon"
+const worldPackage = "github.com/rootd/rootd/cmd/internal/lab/world"
 
 // world is those tests, built with the runtime that repeats.
 type world struct {

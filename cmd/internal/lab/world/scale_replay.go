@@ -1,0 +1,7 @@
+//go:build replay
+
+package world
+
+import "github.com/rootd/rootd/packetpath"
+
+func init() { scalePace = packetpath.ScalePace }
