@@ -186,7 +186,7 @@ kill-writes: ## Kill join, upgrade, restore and recover at each write to the dis
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
-	$(GO) run ./cmd/internal/lab/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
+	bin/netns rules -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
 .PHONY: gateways
 gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
@@ -202,17 +202,17 @@ policylab: ## Compare random policies with real clients behind NAT, as root [ZER
 
 .PHONY: lab
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
-	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
+	@exec bin/netns faults -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
 
 .PHONY: compare
 compare: build ## Put real clients into many situations, with rootd and with zerotier-one as root ZEROTIER="1.14/zerotier-one …" [ONLY=regexp] [ARGS=-help]
-	@exec bin/comparelab -only '$(value ONLY)' $(ARGS) $(ZEROTIER)
+	@exec bin/netns compare -only '$(value ONLY)' $(ARGS) $(ZEROTIER)
 
 # The part "upgrade" needs another program, so it gets this one with another version.
 .PHONY: globe
 globe: build ## Run two clusters of six in twelve cities [ZEROTIER="…"] [PARTS=goals|jobs|weather] [POSITIONS=none|exact|wrong] [SHORT=1] [BIN=bin]
 	@$(if $(UPGRADES),$(GO) build -ldflags '-w -X $(BUILD).version=$(VERSION)+next' -o bin/next/ ./cmd/rootd)
-	@exec bin/faultlab -globe $(or $(PARTS),goals) -positions $(or $(POSITIONS),none) -bin $(or $(BIN),bin) -seeds $(or $(SEED),1) \
+	@exec bin/netns faults -globe $(or $(PARTS),goals) -positions $(or $(POSITIONS),none) -bin $(or $(BIN),bin) -seeds $(or $(SEED),1) \
 		$(if $(SHORT),-short) $(if $(UPGRADES),-next bin/next/rootd) $(ARGS) $(ZEROTIER)
 globe: UPGRADES = $(findstring jobs,$(PARTS))$(findstring upgrade,$(PARTS))
 
@@ -252,29 +252,29 @@ ALL_BENCHMARKS := packets,writes,large,idle,flood,apply
 
 .PHONY: bench-writes
 bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH; also beside 100,000 devices [ROUNDS=15]
-	@bin/clusterbench -only writes,large -rounds $(or $(ROUNDS),15)
+	@bin/bench cluster -only writes,large -rounds $(or $(ROUNDS),15)
 
 .PHONY: bench-cluster
 bench-cluster: build ## Measure real members: packets, changes, idleness, floods, large files [ONLY=idle,flood,apply] [ROUNDS=3]
-	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
+	@bin/bench cluster -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
 
 .PHONY: bench-compare
 bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=e1fbaa18] [ONLY=packets,writes,idle] [ROUNDS=9]
 	@$(call build-release,$(BASE)); \
-	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
+	bin/bench cluster -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 .PHONY: bench-mix
-bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
-	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
+bench-mix: build ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
+	@bin/bench packets -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
 
 .PHONY: bench-failover
-bench-failover: ## Compare a cluster of three with one member under the real mix, then kill a member [DEVICES=30000] [ONLY=idle]
-	@GO=$(GO) scripts/bench -mix 1m -members 3 -kill largest -clients $(or $(DEVICES),30000) -only $(or $(ONLY),network)
+bench-failover: build ## Compare a cluster of three with one member under the real mix, then kill a member [DEVICES=30000] [ONLY=idle]
+	@bin/bench packets -mix 1m -members 3 -kill largest -clients $(or $(DEVICES),30000) -only $(or $(ONLY),network)
 
 .PHONY: bench-zerotier
-bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
+bench-zerotier: build ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))
-	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
+	@bin/bench packets -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
 		-length 500ms -only 'unrelated|HELLO$$|ECHO|WHOIS|configuration'
 	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) ROOTD_IDLE_MACHINE=1 \
 		$(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v

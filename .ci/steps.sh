@@ -58,13 +58,13 @@ tools() {
 }
 
 # lab ARGUMENT…: runs the lab with models as devices.
-lab() { run_lab faultlab "$@"; }
+lab() { run_lab faults "$@"; }
 
-# run_lab PROGRAM ARGUMENT…: runs a lab of bin/. A machine that cannot run it gets a warning.
+# run_lab LAB ARGUMENT…: runs a lab of bin/netns. A machine that cannot run it gets a warning.
 run_lab() {
   local unsupported=77 rc=0
   make build || return
-  "bin/$1" "${@:2}" || rc=$?
+  bin/netns "$@" || rc=$?
   ((rc == unsupported)) || return "$rc"
   echo "warning: this machine cannot run the lab, it is skipped"
 }
@@ -87,7 +87,7 @@ finish() {
 
   # What failed stands at the end, too: logs are often cut in the middle.
   local causes='^not formatted|^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
-  causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot |^seed [0-9]+:|^faultlab: '
+  causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot |^seed [0-9]+:|^netns: '
   for name in "${failed[@]}"; do
     printf '\n=== %s failed\n%s\n' "$name" "$(grep -E -A 3 "$causes" "$logs/$name" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
   done

@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strings"
+	"text/tabwriter"
+)
+
+// The subjects that are builds of rootd. Others are only for comparison, and fail no run.
+const (
+	this     = "this"
+	baseline = "base"
+)
+
+// figure is something that is measured once in each round, for each subject.
+type figure struct {
+	name           string // with its unit
+	higherIsBetter bool
+	periodic       bool // rare events matter, so it is summed up by the mean, not the median
+}
+
+type row struct {
+	figure
+	subjects []string
+	samples  map[string][]float64 // by subject, in the order of the rounds
+}
+
+// table collects the samples of all figures.
+type table struct{ rows []*row }
+
+func (t *table) add(f figure, subject string, sample float64) {
+	at := slices.IndexFunc(t.rows, func(r *row) bool { return r.figure == f })
+	if at < 0 {
+		at, t.rows = len(t.rows), append(t.rows, &row{figure: f, samples: map[string][]float64{}})
+	}
+	r := t.rows[at]
+	if r.samples[subject] == nil {
+		r.subjects = append(r.subjects, subject)
+	}
+	r.samples[subject] = append(r.samples[subject], sample)
+}
+
+func (r *row) value(subject string) (mean float64) {
+	samples := r.samples[subject]
+	if !r.periodic {
+		return median(samples)
+	}
+	for _, sample := range samples {
+		mean += sample / float64(len(samples))
+	}
+	return mean
+}
+
+func median(samples []float64) float64 {
+	if len(samples) == 0 {
+		return math.NaN()
+	}
+	sorted := slices.Sorted(slices.Values(samples))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
+}
+
+// A difference is beyond the noise if it is large enough to matter, and so many rounds agree that chance is unlikely.
+const (
+	leastDifference = 0.05
+	greatestChance  = 0.005
+)
+
+// compare returns the ratio of this build to another subject, and "better", "worse" or "". Ratios are taken within each round, because the
+// speed of a shared machine varies.
+func (r *row) compare(other string) (ratio float64, verdict string) {
+	ours, theirs := r.samples[this], r.samples[other]
+	var ratios []float64
+	higher, lower := 0, 0
+	for round := range min(len(ours), len(theirs)) {
+		switch {
+		case ours[round] > theirs[round]:
+			higher++
+		case ours[round] < theirs[round]:
+			lower++
+		default:
+			ratios = append(ratios, 1) // also for two zeros
+			continue
+		}
+		ratios = append(ratios, ours[round]/theirs[round])
+	}
+	if ratio = median(ratios); r.periodic && higher+lower > 0 {
+		ratio = r.value(this) / r.value(other)
+	}
+	isHigher := ratio > 1+leastDifference && chance(higher, lower) <= greatestChance
+	isLower := ratio < 1-leastDifference && chance(lower, higher) <= greatestChance
+	switch {
+	case !isHigher && !isLower:
+		return ratio, ""
+	case isHigher == r.higherIsBetter:
+		return ratio, "better"
+	}
+	return ratio, "worse"
+}
+
+// chance returns how likely a fair coin wins at least so many of the rounds: the sign test.
+func chance(won, lost int) (sum float64) {
+	rounds := won + lost
+	exactly := math.Pow(0.5, float64(rounds)) // of losing none
+	for losses := range lost + 1 {
+		sum += exactly
+		exactly *= float64(rounds-losses) / float64(losses+1)
+	}
+	return sum
+}
+
+func (t *table) print(out io.Writer) error {
+	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "FIGURE\tTHIS BUILD\tBESIDE\tITS FIGURE\tRATIO\tBEYOND THE NOISE")
+	for _, r := range t.rows {
+		first := r.name + "\t" + digits(r.value(this))
+		others := slices.DeleteFunc(slices.Clone(r.subjects), func(subject string) bool { return subject == this })
+		if len(others) == 0 {
+			fmt.Fprintf(w, "%s\t\t\t\t\n", first)
+		}
+		for _, other := range others {
+			ratio, verdict := r.compare(other)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%.2f\t%s\n", first, other, digits(r.value(other)), ratio, verdict)
+			first = "\t"
+		}
+	}
+	return w.Flush()
+}
+
+func digits(v float64) string {
+	if v >= 100 {
+		return fmt.Sprintf("%.0f", v)
+	}
+	return fmt.Sprintf("%.3g", v)
+}
+
+// verdict returns an error if this build is worse than the base in any figure.
+func (t *table) verdict() error {
+	var worse []string
+	for _, r := range t.rows {
+		if _, verdict := r.compare(baseline); verdict == "worse" {
+			worse = append(worse, r.name)
+		}
+	}
+	if len(worse) > 0 {
+		return fmt.Errorf("this build is worse than the base; profile these:\n  %s", strings.Join(worse, "\n  "))
+	}
+	return nil
+}

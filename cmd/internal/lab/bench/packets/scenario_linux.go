@@ -1,0 +1,226 @@
+package packets
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// scenario is a kind of load.
+type scenario struct {
+	name  string
+	stage stage
+	asked float64 // the greatest acceptable ratio; 0: no limit
+	// rest is how long clients must be silent before the run, because a root answers each only at intervals.
+	rest time.Duration
+	run  func(l *lab, s *server) (outcome, error)
+}
+
+// stage is the state of the clients. A root takes an early HELLO for a restart, and has the partners of that client test their paths for
+// many seconds. So the HELLOs that stand for regular ones come before clients have partners, and the others last.
+type stage string
+
+const (
+	unpaired   stage = "requests"
+	paired     stage = "relays"
+	restarting stage = "restarts"
+)
+
+// outcome is the result of one run.
+type outcome struct {
+	sent, back int
+	late       []time.Duration // latencies, if the packets came at a fixed rate
+}
+
+const (
+	window    = 1024                    // packets in flight in a closed loop, so that the server is never idle
+	burst     = 32                      // consecutive packets of one client
+	turnEvery = 1200 * time.Millisecond // a root answers the HELLO of a client once a second
+)
+
+// loopbackScenarios returns the scenarios whose load comes from a socket.
+func loopbackScenarios() []scenario {
+	relay := func(row int) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.closed(s.at, l.c.length, 0, row, (*load).frame), nil
+		}
+	}
+	rate := func(perSecond int) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.open(s.at, l.c.length, perSecond, (*load).timedFrame), nil
+		}
+	}
+	// once sends one packet from every client.
+	once := func(build func(*load, *peer, []byte) []byte) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) {
+			return l.load.closed(s.at, time.Minute, len(l.load.clients), 1, build), nil
+		}
+	}
+	return []scenario{
+		{"relay, unrelated packets", paired, 1.20, 0, relay(1)},
+		{"relay, bursts of 32 of a flow", paired, 0.50, 0, relay(burst)},
+		{"relay, 10,000/s", paired, 1.20, 0, rate(10_000)},
+		{"relay, 60,000/s", paired, 1.50, 0, rate(60_000)},
+		{"relay, first packet of a pair", paired, 0, 0, once((*load).frameToRandom)},
+		{"HELLO", unpaired, 1.50, turnEvery, once((*load).hello)},
+		{"ECHO", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
+		{"WHOIS", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
+		{configScenario, unpaired, 0, turnEvery, once((*load).configRequest)},
+		{"HELLO after a restart", restarting, 0, turnEvery, once((*load).hello)},
+	}
+}
+
+// wireScenarios returns the scenarios whose load comes from the generator.
+func wireScenarios() []scenario {
+	return []scenario{
+		{"relay, unrelated packets", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 0) }},
+		{"relay, half of the maximum", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }},
+		{"relay, bursts of 32 of a flow", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, burst, 0) }},
+		{"relay, 10,000/s", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 10_000) }},
+	}
+}
+
+// frame returns a packet from a client to its partner.
+func (l *load) frame(p *peer, _ []byte) []byte { return l.frames[p.number*frameSize:][:frameSize] }
+
+// frameToRandom returns a packet to a random client. The root introduces the two with a packet to each.
+func (l *load) frameToRandom(p *peer, buf []byte) []byte {
+	to := &l.clients[l.rng.Uint64()%uint64(len(l.clients))]
+	f := vl1.Packet(l.frame(p, nil))
+	return append(vl1.NewPacket(buf[:0], f.ID(), to.id.Address, p.id.Address, vl1.VerbFrame), f.Payload()...)
+}
+
+func (l *load) timedFrame(p *peer, _ []byte) []byte {
+	l.timed, p.sent = true, time.Now().UnixNano()
+	return l.frame(p, nil)
+}
+
+const firstAnswerWithin = 2 * time.Second
+
+// closed sends a packet for each one that returns, several in a row per client. It ends after the given time, or after the given
+// number of packets if that is not 0.
+func (l *load) closed(at netip.AddrPort, d time.Duration, most, row int, build func(*load, *peer, []byte) []byte) outcome {
+	buf := make([]byte, 0, bufferSize)
+	begun, sent, lost := l.returned(), 0, 0
+	for end := time.Now().Add(d); time.Now().Before(end) && (most == 0 || sent < most); {
+		for n := 0; n < 2*sendBatch && sent-lost-(l.returned()-begun) < window && (most == 0 || sent < most); n += row {
+			b := build(l, l.turn(), buf)
+			for range row {
+				l.post(l.current.at, at, b)
+			}
+			sent += row
+		}
+		l.flush()
+		for idle := time.Now(); !l.receive() && sent-lost-(l.returned()-begun) >= window; {
+			if time.Since(idle) > 200*time.Millisecond {
+				lost = sent - (l.returned() - begun)
+			}
+		}
+	}
+	for asked := time.Now(); l.returned() == begun && time.Since(asked) < firstAnswerWithin; {
+		l.receive() // if all packets fit into the window, a server may read them all before it answers one
+	}
+	l.settle()
+	return outcome{sent: sent, back: l.returned() - begun}
+}
+
+// open sends packets at a fixed rate.
+func (l *load) open(at netip.AddrPort, d time.Duration, perSecond int, build func(*load, *peer, []byte) []byte) outcome {
+	buf := make([]byte, 0, bufferSize)
+	before, sent := l.returned(), 0
+	for begin := time.Now(); time.Since(begin) <= d; {
+		for due := int(float64(perSecond) * time.Since(begin).Seconds()); sent < due; sent++ {
+			p := l.turn()
+			l.post(p.at, at, build(l, p, buf))
+		}
+		l.flush()
+		l.receive()
+	}
+	l.settle()
+	return outcome{sent, l.returned() - before, l.late}
+}
+
+func (l *load) returned() int { return l.relayed + l.answered }
+
+func (l *load) settle() {
+	for last := time.Now(); time.Since(last) < 50*time.Millisecond; time.Sleep(time.Millisecond) { //nolint:forbidigo // a measured pause
+		if l.receive() {
+			last = time.Now()
+			l.flush()
+		}
+	}
+}
+
+// round runs a scenario against each server, and adds the figures to its result.
+func (l *lab) round(r *result) error {
+	for k := range l.servers {
+		s := &l.servers[k]
+		time.Sleep(r.scenario.rest) //nolint:forbidigo // a fixed pause, not a wait for a state
+		l.load.at(s.at)
+		if err := l.warmUp(s); err != nil {
+			return err
+		}
+		before, err := s.cpu()
+		if err != nil {
+			return err
+		}
+		asked := l.load.asked
+		o, err := r.scenario.run(l, s)
+		if err != nil {
+			return err
+		}
+		after, err := s.cpu()
+		if err != nil {
+			return err
+		}
+		if o.back <= o.sent/10 {
+			return fmt.Errorf("%d of %d packets came back from %s: the machine is too busy, or -clients is too small%s", o.back, o.sent, s.name, s.output())
+		}
+		// The root's own keep-alive requests count as one packet each way, like a relay.
+		r.NS[k] = append(r.NS[k], float64(after-before)/float64(o.back+l.load.asked-asked))
+		r.Back[k] = append(r.Back[k], float64(o.back))
+		r.Lost[k] += o.sent - o.back
+		if len(o.late) > 0 {
+			slices.Sort(o.late)
+			r.P50[k] = append(r.P50[k], float64(o.late[len(o.late)/2])/1e3)
+			r.P99[k] = append(r.P99[k], float64(o.late[len(o.late)*99/100])/1e3)
+		}
+	}
+	return nil
+}
+
+// warmUp measures the highest rate of a server on a wire. It also restores the XDP entries that expired while other servers had their turn.
+func (l *lab) warmUp(s *server) error {
+	if l.wires == nil {
+		return nil
+	}
+	if err := l.wires.aim(l.load, s); err != nil {
+		return err
+	}
+	o, err := l.generate(s, 1, 0)
+	s.most = float64(o.back) / l.c.length.Seconds()
+	return err
+}
+
+// generate loads a server on a wire for the time of a run.
+func (l *lab) generate(s *server, row int, perSecond float64) (outcome, error) {
+	return l.wires.run(l.load, s, l.c.length, row, perSecond)
+}
+
+// cpu returns the CPU time of a server. On a wire, it includes that of the kernel for arriving packets.
+func (s *server) cpu() (sum time.Duration, err error) {
+	if s.wire.thread != 0 {
+		if sum, err = procs.CPU(s.wire.thread); err != nil {
+			return 0, err
+		}
+	}
+	if s.proc == nil {
+		return sum, nil
+	}
+	own, err := procs.CPU(s.proc.PID())
+	return sum + own, err
+}
