@@ -60,7 +60,7 @@ func addVirtualNames(names map[string]bool, syntax *ast.File) {
 			}
 		case *ast.FuncDecl:
 			parameters := n.Type.Params.List
-			if n.Recv != nil || len(parameters) == 0 || !usesAny(n.Body, names) {
+			if n.Recv != nil || n.Body == nil || len(parameters) == 0 || !usesAny(n.Body, names) {
 				return false
 			}
 			if callback, ok := parameters[len(parameters)-1].Type.(*ast.FuncType); ok {
