@@ -88,8 +88,8 @@ test-all: ## Run all tests [PKGS=./...] [TIMEOUT=40m] [PARALLEL=4]
 
 # If a package is named on its command line, Go holds the output back until all its tests have ended.
 .PHONY: test-package
-test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/internal/daemon [TIMEOUT=40m] [PARALLEL=4]
-	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/internal/daemon)) && $(TEST_ALL)
+test-package: ## Run all tests of one package, and print each failure at once PKG=./cmd/internal/lab/world [TIMEOUT=40m] [PARALLEL=4]
+	@cd $(or $(PKG),$(error name the directory of the package: make test-package PKG=./cmd/internal/lab/world)) && $(TEST_ALL)
 
 .PHONY: test-long
 test-long: ## Run all tests of the packages that have more than the quick ones
@@ -144,12 +144,12 @@ api-promise: api ## Promise the exported Go API as it is now, for a release
 
 .PHONY: nearest
 nearest: ## Steer devices in all cities to twelve members in virtual time, then keep calm [DEVICES=5000] [CALM=5m] [DATABASE=no|exact|wrong]
-	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -parallel 1 -v -run 'TestNearestMember/$(DATABASE)' ./cmd/internal/lab/world \
 		-globe.devices $(or $(DEVICES),5000) -globe.calm $(or $(CALM),5m)
 
 .PHONY: worlds
 worlds: ## Run whole members in virtual time for long: random faults, dying leaders, a calm day [WORLD_TIME=6h] [SEED=0]
-	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -v -run 'TestPromisesInTrouble|TestLeaderDies|TestNoQuorum|TestCalm|TestLowBandwidthMode|TestDeliveryAgainstModel' ./cmd/internal/lab/world \
 		-world.time $(or $(WORLD_TIME),6h) -world.seed $(or $(SEED),0) -world.deaths 20 -world.calm 24h -world.quiet 3h -world.deliveries 50
 
 .PHONY: replay
@@ -163,17 +163,17 @@ crowd: ## Run six and six members and a crowd through deaths, upgrades and a res
 
 .PHONY: damage
 damage: ## Damage random files of a lone member, and as many in a cluster, in virtual time [DAMAGES=1000] [SEED=1]
-	@$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
+	@$(TEST) ./cmd/internal/lab/world -timeout 0 -v -run 'TestDamage' -world.damages $(or $(DAMAGES),1000) -world.seed $(or $(SEED),1)
 
 .PHONY: weather
 weather: ## Run two clusters of six through loss, queues and dead links in virtual time, and count their idle bytes [WEATHER=1h] [SEEDS=3] [SEED=1]
-	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/internal/daemon \
+	$(GO) test -timeout 0 -v -run 'Weather|TestLossToTheOther|TestDeadMemberResets|TestDeadCluster|TestContinent|TestIdle' ./cmd/internal/lab/world \
 		-world.weather $(or $(WEATHER),1h) -world.seeds $(or $(SEEDS),3) -world.seed $(or $(SEED),1)
 
 .PHONY: disasters
 disasters: ## Run random histories of faults and restores, with an operator who follows the hints [HISTORIES=1000] [SEED=1] [RELEASE=e1fbaa18]
 	@$(call build-release,$(RELEASE)); \
-	$(TEST) ./cmd/internal/daemon -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1) \
+	$(TEST) ./cmd/internal/lab/world -timeout 0 -v -run 'TestDisasters' -world.histories $(or $(HISTORIES),1000) -world.seed $(or $(SEED),1) \
 		-world.releases "$$dir/bin"
 
 .PHONY: sites
@@ -186,7 +186,7 @@ kill-writes: ## Kill join, upgrade, restore and recover at each write to the dis
 
 .PHONY: rulelab
 rulelab: build ## Compare rules with real clients, as root [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1] [RECORD=DIR]
-	$(GO) run ./cmd/internal/lab/rulelab -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
+	bin/netns rules -bin bin -seed $(or $(SEED),1) -record "$(RECORD)" $(ZEROTIER)
 
 .PHONY: gateways
 gateways: ## Deal faults to gateways, as root with real clients [TRIALS=60] [LOSS=1h] [OUTAGE=10m] [FAULTS=200] [SEED=1]
@@ -202,17 +202,17 @@ policylab: ## Compare random policies with real clients behind NAT, as root [ZER
 
 .PHONY: lab
 lab: build ## Deal faults to clusters in a small internet, and judge by pings [ZEROTIER="1.14/zerotier-one 1.16/zerotier-one"] [SEED=1-10] [ARGS=-help]
-	@exec bin/faultlab -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
+	@exec bin/netns faults -seeds $(or $(SEED),1) $(ARGS) $(ZEROTIER)
 
 .PHONY: compare
 compare: build ## Put real clients into many situations, with rootd and with zerotier-one as root ZEROTIER="1.14/zerotier-one …" [ONLY=regexp] [ARGS=-help]
-	@exec bin/comparelab -only '$(value ONLY)' $(ARGS) $(ZEROTIER)
+	@exec bin/netns compare -only '$(value ONLY)' $(ARGS) $(ZEROTIER)
 
 # The part "upgrade" needs another program, so it gets this one with another version.
 .PHONY: globe
 globe: build ## Run two clusters of six in twelve cities [ZEROTIER="…"] [PARTS=goals|jobs|weather] [POSITIONS=none|exact|wrong] [SHORT=1] [BIN=bin]
 	@$(if $(UPGRADES),$(GO) build -ldflags '-w -X $(BUILD).version=$(VERSION)+next' -o bin/next/ ./cmd/rootd)
-	@exec bin/faultlab -globe $(or $(PARTS),goals) -positions $(or $(POSITIONS),none) -bin $(or $(BIN),bin) -seeds $(or $(SEED),1) \
+	@exec bin/netns faults -globe $(or $(PARTS),goals) -positions $(or $(POSITIONS),none) -bin $(or $(BIN),bin) -seeds $(or $(SEED),1) \
 		$(if $(SHORT),-short) $(if $(UPGRADES),-next bin/next/rootd) $(ARGS) $(ZEROTIER)
 globe: UPGRADES = $(findstring jobs,$(PARTS))$(findstring upgrade,$(PARTS))
 
@@ -252,29 +252,29 @@ ALL_BENCHMARKS := packets,writes,large,idle,flood,apply
 
 .PHONY: bench-writes
 bench-writes: build ## Compare changes through the admin API of three members with puts into etcd, if it is in PATH; also beside 100,000 devices [ROUNDS=15]
-	@bin/clusterbench -only writes,large -rounds $(or $(ROUNDS),15)
+	@bin/bench cluster -only writes,large -rounds $(or $(ROUNDS),15)
 
 .PHONY: bench-cluster
 bench-cluster: build ## Measure real members: packets, changes, idleness, floods, large files [ONLY=idle,flood,apply] [ROUNDS=3]
-	@bin/clusterbench -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
+	@bin/bench cluster -only $(or $(ONLY),$(ALL_BENCHMARKS)) -rounds $(or $(ROUNDS),3)
 
 .PHONY: bench-compare
 bench-compare: build ## Measure this version and a commit in turns; fail if this one is worse [BASE=e1fbaa18] [ONLY=packets,writes,idle] [ROUNDS=9]
 	@$(call build-release,$(BASE)); \
-	bin/clusterbench -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
+	bin/bench cluster -base "$$dir/bin" $(if $(ONLY),-only $(ONLY)) $(if $(ROUNDS),-rounds $(ROUNDS))
 
 .PHONY: bench-mix
-bench-mix: ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
-	@GO=$(GO) scripts/bench -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
+bench-mix: build ## Measure how many real devices a core carries, and their bytes and memory [DEVICES=100000] [ZEROTIER=1.14/zerotier-one, as root]
+	@bin/bench packets -mix 30s -clients $(or $(DEVICES),100000) $(if $(ZEROTIER),-zerotier-one $(abspath $(ZEROTIER)))
 
 .PHONY: bench-failover
-bench-failover: ## Compare a cluster of three with one member under the real mix, then kill a member [DEVICES=30000] [ONLY=idle]
-	@GO=$(GO) scripts/bench -mix 1m -members 3 -kill largest -clients $(or $(DEVICES),30000) -only $(or $(ONLY),network)
+bench-failover: build ## Compare a cluster of three with one member under the real mix, then kill a member [DEVICES=30000] [ONLY=idle]
+	@bin/bench packets -mix 1m -members 3 -kill largest -clients $(or $(DEVICES),30000) -only $(or $(ONLY),network)
 
 .PHONY: bench-zerotier
-bench-zerotier: ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
+bench-zerotier: build ## Compare with zerotier-one as root and controller, and measure a service, as root ZEROTIER=1.14/zerotier-one
 	@: $(or $(ZEROTIER),$(error name a client with a controller: make bench-zerotier ZEROTIER=/usr/sbin/zerotier-one))
-	@GO=$(GO) scripts/bench -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
+	@bin/bench packets -zerotier-one $(abspath $(ZEROTIER)) -identities cmd/internal/lab/demo/identities.txt -clients 1000 -peers 1000 \
 		-length 500ms -only 'unrelated|HELLO$$|ECHO|WHOIS|configuration'
 	@ROOTD_ZEROTIER_ONE=$(abspath $(ZEROTIER)) ROOTD_IDLE_MACHINE=1 \
 		$(GO) test -vet=off ./cmd/internal/lab/e2e -run TestServiceThroughput -count 1 -v
@@ -319,7 +319,7 @@ pairs: ## Run the commands of a release with both rootctls against both rootds, 
 
 .PHONY: release-data
 release-data: ## Let a release write a data directory and an archive, as test data for later versions [RELEASE=e1fbaa18] FILE=x.tar.gz
-	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/daemon/testdata/NAME.tar.gz))
+	@: $(or $(FILE),$(error name the file to write: make release-data FILE=cmd/internal/lab/world/testdata/NAME.tar.gz))
 	@$(call build-release,$(RELEASE)); \
 	ROOTD_RELEASE=$$dir/bin ROOTD_RELEASE_DATA=$(abspath $(FILE)) ROOTD_TEST_PROGRAMS=required \
 		$(TEST) ./cmd/internal/lab/e2e -run TestWriteReleaseData -v
@@ -339,7 +339,7 @@ check-checker: ## Show that make check finds two known faults, in a build that h
 
 .PHONY: rescue
 rescue: ## Kill a member of Alice under thousands of clients: how soon others have them, without Bob's help and with it [CLIENTS=5000] [ALONE=10m]
-	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/internal/daemon -world.rescues 20
+	$(GO) test -timeout 0 -v -run 'TestRescue(FarAway|Of)|TestFalseAlarm' ./cmd/internal/lab/world -world.rescues 20
 	@ROOTD_RESCUE_CLIENTS=$(if $(filter file,$(origin CLIENTS)),5000,$(CLIENTS)) ROOTD_RESCUE_ALONE=$(or $(ALONE),10m) $(GO) test ./cmd/internal/rootctl -count=1 -timeout 1h -run TestRescueForReal -v
 
 .PHONY: drain

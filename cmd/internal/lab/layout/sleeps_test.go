@@ -16,9 +16,6 @@ func TestSleeps(t *testing.T) {
 	r := load()
 	packages := map[string]map[string]*ast.File{}
 	for file, syntax := range r.code {
-		if !strings.HasSuffix(file, "_test.go") {
-			continue
-		}
 		key := path.Join(path.Dir(file), syntax.Name.Name)
 		if packages[key] == nil {
 			packages[key] = map[string]*ast.File{}
@@ -63,7 +60,7 @@ func addVirtualNames(names map[string]bool, syntax *ast.File) {
 			}
 		case *ast.FuncDecl:
 			parameters := n.Type.Params.List
-			if n.Recv != nil || len(parameters) == 0 || !usesAny(n.Body, names) {
+			if n.Recv != nil || n.Body == nil || len(parameters) == 0 || !usesAny(n.Body, names) {
 				return false
 			}
 			if callback, ok := parameters[len(parameters)-1].Type.(*ast.FuncType); ok {
