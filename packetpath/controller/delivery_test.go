@@ -58,7 +58,7 @@ func TestRetries(t *testing.T) {
 		{"lost once", map[float64]event{0: cause(reasonDevice), 2: confirm}, []float64{0, 1.5}},
 		{"never confirmed", map[float64]event{0: cause(reasonDevice)}, []float64{0, 1.5, 4.5, 10.5, 22.5, 46.5}},
 		{"bulk", map[float64]event{0: cause(reasonRenewal)}, []float64{0, 3, 12, 39}},
-		{"a refusal", map[float64]event{0: cause(reasonRefusal)}, []float64{0}},
+		{"a refusal", map[float64]event{0: cause(reasonRefusal), 2.5: confirm}, []float64{0, 0.5, 1, 2}},
 		{"new tags", map[float64]event{0: cause(reasonDeviceTags), 0.5: confirm, 2: confirm}, []float64{0, 1.5}},
 		{"an urgent cause follows", map[float64]event{0: cause(reasonRenewal), 1: cause(reasonDevice), 3: confirm}, []float64{0, 1, 2.5}},
 		{"the confirmation is of an older push", map[float64]event{0: cause(reasonDevice), 1: confirmLate, 3: confirm}, []float64{0, 1, 2.5}},

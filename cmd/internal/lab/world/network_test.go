@@ -1,6 +1,7 @@
 package world
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"math/rand/v2"
@@ -26,13 +27,15 @@ type laptop struct {
 
 	// The device's mutex guards the following.
 	membership       client.Membership
-	issued, window   int64 // the times in its certificate of membership that other devices compare, ms
+	kept             []byte // its last certificate, which a manipulated client would keep after a block
+	issued, window   int64  // the times in its certificate of membership that other devices compare, ms
 	renewed, refused int
 	called           time.Time     // when a member last asked for that certificate
 	presented        int64         // the value of issued at that time
 	last             time.Time     // when the last configuration arrived
 	longest          time.Duration // longest time between two configurations
 	configured       int64         // time of the configuration, ms
+	closedAt         int64         // the same, if it is a closed one; else 0
 	backward         int           // configurations that were not later than the one before, or had an older certificate
 	lowBandwidth     bool          // it asks only every 64 minutes
 	revision         uint64        // of the configuration
@@ -63,9 +66,11 @@ func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 	l.revision = config.Uint("r")
 	l.routes.configure(config)
 	c := l.membership.Certificate()
-	if c == nil { // bulk work has shut it out
+	if c == nil { // it is shut out
+		l.closedAt = int64(config.Uint("ts"))
 		return
 	}
+	l.kept, l.closedAt = c, 0
 	c = c[24*(int(c[2])-7):] // with two times, the second one counts
 	issued := int64(binary.BigEndian.Uint64(c[11:]))
 	if at := int64(config.Uint("ts")); at <= l.configured || issued < l.issued {
@@ -100,7 +105,7 @@ func (l *laptop) renew() {
 		metadata = metadata.AppendText("o", l.os)
 	}
 	rest := append(binary.BigEndian.AppendUint16(nil, uint16(len(metadata))), metadata...)
-	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, l.revision), uint64(l.configured))
+	rest = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(rest, l.revision), uint64(cmp.Or(l.closedAt, l.configured)))
 	l.send(vl1.AppendNetworkConfigRequest(l.Packet(vl1.VerbNetworkConfigRequest), &vl1.NetworkConfigRequest{Network: uint64(l.in), Rest: rest}))
 }
 

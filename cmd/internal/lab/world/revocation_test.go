@@ -111,7 +111,7 @@ func TestBlockedDeviceThatWakesIsOutSoon(t *testing.T) {
 	})
 }
 
-// Revocations of bulk work are slow, so the devices themselves lose their certificates. A single one is stopped by its revocation alone.
+// Revocations of bulk work are slow, so the devices themselves lose their certificates.
 func TestBulkWorkClosesItsDevices(t *testing.T) {
 	for name, shutOut := range map[string]func(*laptop) network.DeviceChange{
 		"blocked":   func(d *laptop) network.DeviceChange { return d.authorized(false) },
@@ -130,8 +130,8 @@ func TestBulkWorkClosesItsDevices(t *testing.T) {
 				l.changeAt(l.hosts[0], out...)
 				areClosed := func() bool { return !slices.ContainsFunc(many, (*laptop).hasCertificate) }
 				l.until("the devices have no certificates", time.Second, areClosed)
-				if !stays.hasCertificate() || !single.hasCertificate() {
-					t.Error("a device that is no part of the bulk work has lost its certificate")
+				if !stays.hasCertificate() || single.hasCertificate() {
+					t.Error("the device that stays has no certificate, or the one that was shut out alone has one")
 				}
 				l.changeAt(l.hosts[0], back...)
 				for _, d := range many {

@@ -75,10 +75,10 @@ func (l *laptop) forgotten() network.DeviceChange {
 	return network.DeviceChange{Forget: true, To: network.Device{Network: l.in, Address: l.id.Address}}
 }
 
-// accepts reports whether a device accepts the frames of another.
+// accepts reports whether a device accepts the frames of another, even if that ignores its closed configuration.
 func (l *laptop) accepts(other *laptop) bool {
 	other.mu.Lock()
-	certificate := other.membership.Certificate()
+	certificate := other.kept
 	other.mu.Unlock()
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,0 +1,186 @@
+package world
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// heardFor is how long a device must have heard a server before it has to refuse those that are blocked.
+const heardFor = 5 * time.Second
+
+// blockTrial blocks devices while clients and servers restart, and checks who accepts whom.
+type blockTrial struct {
+	*lan
+	random *rand.Rand
+	stay   []*laptop
+	// named were blocked alone, and ignore their closed configuration. Those of bulk work run an unchanged client.
+	named, bulk []*laptop
+	blockedAt   map[*laptop]time.Time
+	// startedAt is when a device or its server last started. heardAt is the time of its first configuration after that.
+	startedAt, heardAt map[*laptop]time.Time
+}
+
+// TestBlockedDevicesStayOut: no blocked device is accepted by a device that has heard a server for five seconds.
+func TestBlockedDevicesStayOut(t *testing.T) {
+	sizes := []int{1, 11, 70, 1000}
+	if testing.Short() {
+		sizes = []int{70}
+	}
+	for i, guests := range sizes {
+		seed := uint64(1 + i)
+		t.Run(fmt.Sprint(guests, " at once"), func(t *testing.T) {
+			inLAN(t, 3, func(l *lan) {
+				b := &blockTrial{lan: l, random: rand.New(rand.NewPCG(seed, uint64(guests)))}
+				b.blockedAt, b.startedAt, b.heardAt = map[*laptop]time.Time{}, map[*laptop]time.Time{}, map[*laptop]time.Time{}
+				b.run(guests)
+			})
+		})
+	}
+}
+
+func (b *blockTrial) run(guests int) {
+	const stay, named = 6, 3
+	all := b.joinMany(stay + named + guests)
+	b.stay = all[:stay]
+	singles, crowd := all[stay:stay+named], all[stay+named:]
+	sleeper := crowd[0]
+	b.setLossOfAll(0.03)
+	steps := []func(){
+		func() { b.block(&b.named, singles[0]) },
+		func() {
+			sleeper.setOff(true)
+			b.block(&b.bulk, crowd...)
+		},
+		func() { b.block(&b.named, singles[1]) },
+		func() {
+			sleeper.setOff(false)
+			b.noteStart(sleeper)
+		},
+		func() { b.block(&b.named, singles[2]) },
+	}
+	for _, step := range steps {
+		step()
+		b.watchFor(time.Duration(b.random.IntN(8000)) * time.Millisecond)
+		b.restartOne()
+		b.watchFor(heardFor + time.Duration(b.random.IntN(8000))*time.Millisecond)
+	}
+	b.setLossOfAll(0)
+	b.restartClient(b.stay[0])
+	isAccepted := func(d *laptop) bool { return b.stay[0].accepts(d) }
+	b.until("a restarted device has every revocation", 15*time.Second+time.Duration(guests)*150*time.Millisecond, func() bool {
+		b.watchFor(time.Second)
+		return !slices.ContainsFunc(crowd, isAccepted)
+	})
+}
+
+// joinMany adds devices to all members in turn, with one change.
+func (l *lan) joinMany(n int) (all []*laptop) {
+	l.Helper()
+	var admit []network.DeviceChange
+	for i := range n {
+		d := l.startLaptop(l.device(l.hosts[i%len(l.hosts)], false), "")
+		all, admit = append(all, d), append(admit, d.authorized(true))
+		time.Sleep(10 * time.Millisecond)
+	}
+	l.changeAt(l.leader().host, admit...)
+	l.until("all devices are in the network", 2*time.Minute, func() bool {
+		time.Sleep(time.Second)
+		return !slices.ContainsFunc(all, func(d *laptop) bool { return !d.hasCertificate() })
+	})
+	time.Sleep(2 * time.Second)
+	return all
+}
+
+func (b *blockTrial) setLossOfAll(share float64) {
+	b.earth.mu.Lock()
+	defer b.earth.mu.Unlock()
+	b.earth.bad = share
+}
+
+// setOff makes a device neither send nor receive.
+func (l *laptop) setOff(isOff bool) {
+	l.unplugged.Store(isOff)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.system = func(vl1.Packet) bool { return isOff }
+}
+
+func (b *blockTrial) block(list *[]*laptop, devices ...*laptop) {
+	var changes []network.DeviceChange
+	for _, d := range devices {
+		changes = append(changes, d.authorized(false))
+	}
+	b.changeAt(b.leader().host, changes...)
+	for _, d := range devices {
+		b.blockedAt[d] = time.Now()
+	}
+	*list = append(*list, devices...)
+}
+
+func (b *blockTrial) restartOne() {
+	if b.random.IntN(3) > 0 {
+		b.restartClient(b.stay[b.random.IntN(len(b.stay))])
+		return
+	}
+	h := b.hosts[b.random.IntN(len(b.hosts))]
+	h.kill()
+	h.start()
+	for _, d := range b.laptops {
+		if d.at == h {
+			b.noteStart(d)
+		}
+	}
+}
+
+func (b *blockTrial) restartClient(d *laptop) {
+	d.mu.Lock()
+	d.membership.Forget()
+	d.refused = 0
+	d.mu.Unlock()
+	b.noteStart(d)
+}
+
+// noteStart makes a device ask until it is answered, as a client does after its start.
+func (b *blockTrial) noteStart(d *laptop) {
+	b.startedAt[d] = time.Now()
+	d.mu.Lock()
+	d.refused, d.last = 0, time.Time{}
+	d.mu.Unlock()
+	d.ask(askHello, nil)
+	d.renew()
+}
+
+// mustKnow reports whether a device has heard a server for long enough.
+func (b *blockTrial) mustKnow(d *laptop) bool {
+	d.mu.Lock()
+	hasHeard, isOff := !d.last.IsZero() || d.refused > 0, d.unplugged.Load()
+	d.mu.Unlock()
+	if hasHeard && b.heardAt[d].Before(b.startedAt[d]) {
+		b.heardAt[d] = time.Now()
+	}
+	return hasHeard && !isOff && time.Since(b.heardAt[d]) >= heardFor
+}
+
+func (b *blockTrial) watchFor(d time.Duration) {
+	b.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
+		isDue := func(out *laptop) bool { return time.Since(b.blockedAt[out]) >= heardFor }
+		for i, in := range b.stay {
+			knows := b.mustKnow(in)
+			if j := slices.IndexFunc(b.named, func(out *laptop) bool { return knows && isDue(out) && in.accepts(out) }); j >= 0 {
+				b.Fatalf("device %d accepts device %d of those that were blocked alone", i, j)
+			}
+			for j, out := range b.bulk {
+				if b.mustKnow(out) && knows && isDue(out) && out.hasCertificate() && in.accepts(out) {
+					b.Fatalf("device %d accepts device %d of the bulk work", i, j)
+				}
+			}
+		}
+	}
+}
