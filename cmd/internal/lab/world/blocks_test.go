@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -45,24 +46,24 @@ func TestBlockedDevicesStayOut(t *testing.T) {
 }
 
 func (b *blockTrial) run(guests int) {
-	const stay, named = 6, 3
-	all := b.joinMany(stay + named + guests)
+	const stay, named, mostRunning = 6, 3, 100
+	all, absent := b.joinMany(stay+named+min(guests, mostRunning)), b.addAbsent(guests-mostRunning)
 	b.stay = all[:stay]
 	singles, crowd := all[stay:stay+named], all[stay+named:]
 	sleeper := crowd[0]
 	b.setLossOfAll(0.03)
 	steps := []func(){
-		func() { b.block(&b.named, singles[0]) },
+		func() { b.block(&b.named, singles[:1]) },
 		func() {
 			sleeper.setOff(true)
-			b.block(&b.bulk, crowd...)
+			b.block(&b.bulk, crowd, absent...)
 		},
-		func() { b.block(&b.named, singles[1]) },
+		func() { b.block(&b.named, singles[1:2]) },
 		func() {
 			sleeper.setOff(false)
 			b.noteStart(sleeper)
 		},
-		func() { b.block(&b.named, singles[2]) },
+		func() { b.block(&b.named, singles[2:]) },
 	}
 	for _, step := range steps {
 		step()
@@ -97,6 +98,26 @@ func (l *lan) joinMany(n int) (all []*laptop) {
 	return all
 }
 
+// addAbsent adds devices that have asked for the network once, and returns the changes that block them.
+func (l *lan) addAbsent(n int) (block []network.DeviceChange) {
+	l.Helper()
+	var asked network.AskedDevices
+	var admit []network.DeviceChange
+	for a := vl1.Address(0xfe00000001); len(asked) < n; a++ {
+		asked = append(asked, network.Asked{Network: l.id, Device: vl1.Identity{Address: a}})
+		change := network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: l.id, Address: a}}
+		block = append(block, change)
+		change.To.Authorized = true
+		admit = append(admit, change)
+	}
+	l.changeAt(l.leader().host, admit...)
+	for part := range slices.Chunk(asked, network.MaxDeviceChanges) {
+		_, err := l.leader().Cluster.Log.Propose(l.ctx, fsm.Asked{AskedDevices: part})
+		l.must(err)
+	}
+	return block
+}
+
 func (b *blockTrial) setLossOfAll(share float64) {
 	b.earth.mu.Lock()
 	defer b.earth.mu.Unlock()
@@ -111,8 +132,7 @@ func (l *laptop) setOff(isOff bool) {
 	l.system = func(vl1.Packet) bool { return isOff }
 }
 
-func (b *blockTrial) block(list *[]*laptop, devices ...*laptop) {
-	var changes []network.DeviceChange
+func (b *blockTrial) block(list *[]*laptop, devices []*laptop, changes ...network.DeviceChange) {
 	for _, d := range devices {
 		changes = append(changes, d.authorized(false))
 	}

@@ -83,21 +83,7 @@ func TestBlockedDeviceThatWakesIsOutSoon(t *testing.T) {
 		all := l.joinAt(l.hosts[0], l.hosts[1])
 		stays, sleeper := all[0], all[1]
 		sleeper.unplugged.Store(true)
-		var asked network.AskedDevices
-		var admit network.DeviceChanges
-		block := network.DeviceChanges{sleeper.authorized(false)}
-		for a := vl1.Address(0xfe00000001); len(asked) < 3000; a++ {
-			asked = append(asked, network.Asked{Network: l.id, Device: vl1.Identity{Address: a}})
-			change := network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: l.id, Address: a}}
-			block = append(block, change)
-			change.To.Authorized = true
-			admit = append(admit, change)
-		}
-		l.changeAt(l.hosts[0], admit...)
-		for part := range slices.Chunk(asked, network.MaxDeviceChanges) {
-			_, err := l.hosts[0].running().Cluster.Log.Propose(l.ctx, fsm.Asked{AskedDevices: part})
-			l.must(err)
-		}
+		block := append(l.addAbsent(3000), sleeper.authorized(false))
 		time.Sleep(15 * time.Minute)
 		l.changeAt(l.hosts[0], block...)
 		time.Sleep(5 * time.Second)
