@@ -206,10 +206,10 @@ func describeFailure(err error) string {
 
 // lastLoggedHint returns why the present process waits.
 func (c *container) lastLoggedHint() (text string) {
-	life := " life=" + strconv.Itoa(c.starts-1) + " "
+	process := " component=process" + strconv.Itoa(c.starts-1) + " "
 	for line := range strings.Lines(c.logs.String()) {
 		waits := strings.Contains(line, "waits to be readmitted") || strings.Contains(line, "not a member yet")
-		if waits && strings.Contains(line, life) {
+		if waits && strings.Contains(line, process) {
 			text = loggedValue(line, "error") + "; " + loggedValue(line, "hint")
 		}
 	}

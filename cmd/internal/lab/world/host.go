@@ -213,7 +213,7 @@ func (h *host) newIncarnation() *incarnation {
 		w.configure(h, &cfg)
 	}
 	l := &incarnation{host: h, cfg: &cfg, done: make(chan error, 1)}
-	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("life", h.starts)
+	log := slog.New(slog.NewTextHandler(h.logs, &slog.HandlerOptions{Level: slog.LevelInfo})).With("component", fmt.Sprint("process", h.starts))
 	h.starts++
 	l.simulation = daemon.Simulation{
 		Platform: l.platform(), Log: log, Prober: identities(w, identityOfProbers+h.number, 1)[0], Webhooks: &w.web,
