@@ -6,10 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/udp"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 // useSecondPort makes a device send from another port until its member prefers that one. end closes it, as a restart of the client does.
