@@ -168,6 +168,10 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 	}
 	to.time = c.issue(seen, to.record, held)
 	to.formerRules = c.firstSteps.formerRules(n.Network, to.record, c.steady())
+	if to.formerRules == nil {
+		to.edition = editionOf(n.Network, to.record)
+	}
+	seen.offer(to.time, to.edition)
 	to.checks = c.probes.flowsOf(n.ID, to.id.Address)
 	if c.frames != nil {
 		to.hops = hopConfigOf(n.Network, to.state.Feature(), to, c.self.Address)

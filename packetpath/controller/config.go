@@ -24,6 +24,7 @@ type recipient struct {
 	routes *routeState // nil or [noGateways]: those of the network
 	hops   hopConfig
 
+	edition     edition
 	formerRules []byte // that it gets in place of those of a first policy; nil: none
 
 	bindings []gateway.Binding // that its rules must have; they need routes

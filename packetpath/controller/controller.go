@@ -13,6 +13,7 @@
 //	first_policy.go  sends the first policy of a large network in two steps
 //	reasons.go       why devices get a push, and the priority and the retries of each reason
 //	delivery.go      when each device gets its next push; walk.go goes through whole networks, push.go sends
+//	enforcement.go   which devices have confirmed the changes of a network; edition.go records what one device has
 //	shutout.go       lists the devices whose certificates must be revoked; shutout_config.go closes their configurations
 //	revoke.go        sends revocations; revoke_ledger.go records which a device may lack, revoke_order.go which go first
 //	reroute.go       makes a running device take another gateway for a route; hop_users.go logs which routes it may hold
@@ -54,6 +55,7 @@ import (
 	"github.com/rootd/rootd/packetpath/names"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/pki"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -106,7 +108,8 @@ type Controller struct {
 	receipts      chan receipt
 	remindersLost atomic.Bool // the queue was full
 	leavers       leavers
-	anyShutOut    atomic.Bool // there are revocations to repeat
+	inspections   chan func(*follower) // unbuffered: see [Controller.inspect]
+	anyShutOut    atomic.Bool          // there are revocations to repeat
 	started       atomic.Bool
 
 	presented    chan presented
@@ -145,6 +148,9 @@ func New(self *vl1.SecretIdentity, cl *cluster.Cluster, out *slog.Logger) *Contr
 	c.monitor = gateway.NewMonitor(cl, out)
 	c.presence.handleCalls(cl.Calls)
 	c.handleChecks(cl.Calls)
+	callEnforcement.Handle(cl.Calls, func(ctx context.Context, _ pki.Peer, q enforcementRequest) (admin.Enforcement, error) {
+		return c.enforcementHere(ctx, q)
+	})
 	callClones.Handle(cl.Calls, c.handleCloneNews)
 	return c
 }
@@ -157,6 +163,7 @@ func newController(self *vl1.SecretIdentity, view *fsm.View, log Log, cl *cluste
 		sources:   packetpath.NewPrefixLimiter(1<<14, newRate, newBurst),
 		reminders: make(chan reminder, knownQueue), presented: make(chan presented, presentedQueue),
 		receipts:      make(chan receipt, knownQueue),
+		inspections:   make(chan func(*follower)),
 		helpWanted:    make(chan struct{}),
 		confirmations: make(chan confirmation, knownQueue),
 		addressLists:  make(chan pushedAddresses, addressListQueue),

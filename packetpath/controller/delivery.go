@@ -41,7 +41,10 @@ type delivery struct {
 	causes  int      // so far
 	built   uint64   // serial of the first configuration that was built after the latest cause; 0: none yet
 	updates []uint32 // IDs of the pushes since then; the confirmation of any of them ends the delivery
+	edition edition  // of the first of those pushes
 	retries int      // so far
+
+	firstSent time.Time // zero: nothing was sent yet
 
 	stage stage
 	due   time.Time // while it is waiting
@@ -227,11 +230,23 @@ func (q *deliveries) alsoConfirmedBy(a *attempt, update uint32) {
 	}
 }
 
+// carries records what an attempt is about to send. A retry may carry more, but the confirmation may be that of the first push.
+func (q *deliveries) carries(a *attempt, e edition) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if a.of.causes == a.causes && !a.isRetry {
+		a.of.edition = e
+	}
+}
+
 // sent plans the retry of a push. busyFor is how long the device may need before it confirms.
 func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 	q.conclude(a, func(d *delivery) {
 		pauses := schedules[d.reasons.leading()].retries
 		d.since = 0
+		if d.firstSent.IsZero() {
+			d.firstSent = now
+		}
 		if d.retries >= len(pauses) {
 			q.remove(d)
 			return
@@ -275,17 +290,17 @@ func (q *deliveries) remove(d *delivery) {
 	delete(q.pending, d.deviceKey)
 }
 
-// confirm ends the delivery to a device that has applied an update, and returns the serial that the device has reached. ok is false if the
-// update is unknown, or older than the latest cause.
-func (q *deliveries) confirm(k deviceKey, update uint32) (serial uint64, ok bool) {
+// confirm ends the delivery to a device that has applied an update, and returns it. ok is false if the update is unknown, or older than
+// the latest cause.
+func (q *deliveries) confirm(k deviceKey, update uint32) (done delivery, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := q.pending[k]
 	if d == nil || !slices.Contains(d.updates, update) {
-		return 0, false
+		return done, false
 	}
 	q.remove(d)
-	return d.built, true
+	return *d, true
 }
 
 // isOverdue reports whether a device has not confirmed a change even though it was sent again. The rules of a check are not a change.

@@ -22,9 +22,10 @@ type device struct {
 	routes       atomic.Pointer[routeState]   // nil: unknown
 
 	kind     unique.Handle[software] // zero: unknown
-	mu       sync.Mutex              // guards kind, from and answered
+	mu       sync.Mutex              // guards kind, from, answered and config
 	from     packedAddr              // its public address
 	answered packedAnswer            // its last request that named a configuration
+	config   heldConfig
 
 	asked  atomic.Int64 // ms, in steady time: its last request, or answer to a call
 	issued atomic.Int64 // time of its last certificates, ms
@@ -34,7 +35,6 @@ type device struct {
 	configured atomic.Int64 // ms, in steady time: when it last got a configuration
 	nextCall   atomic.Int64 // the same: when the roll call may call it again
 
-	closedAt   atomic.Int64 // time of the last closed configuration that it was sent, ms
 	membership atomic.Int64 // issue time of its latest certificate of membership, ms
 	repeated   repeatedRequests
 
@@ -98,6 +98,7 @@ func (d *device) noteRequest(q *packetpath.NetworkRequest) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.config.named(q.Time)
 	old := d.softwareLocked()
 	next.system = cmp.Or(next.system, old.system)
 	if next != old {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
@@ -14,9 +15,10 @@ import (
 //
 // Only this member's memory holds the first step. A member that starts meanwhile, or learns of the change late, sends the policy at once.
 const (
-	twoStepsFrom = 500 // authorized devices; fewer have their pushes within a tenth of a second
+	twoStepsFrom = 500 // devices that are online; fewer have their pushes within a tenth of a second
 
-	// The members do not know of each other's pushes, so they wait for a time that follows from the size of the network.
+	// The members do not know of each other's pushes, so they wait for a time that follows from the number of devices that the log has as
+	// online.
 	tagsPerSecond = 4_000
 	tagsShownIn   = 1_500  // ms after a push in which a device shows its tags to its partners
 	longestStep   = 30_000 // ms
@@ -32,13 +34,17 @@ type firstStep struct {
 }
 
 // newFirstStep returns nil if a change needs no two steps. began is changedAt in steady time.
-func newFirstStep(was, n *network.Entry, changedAt, began int64) *firstStep {
+func newFirstStep(was, n *network.Entry, countOnline func() int, changedAt, began int64) *firstStep {
 	isFirstPolicy := was.Policy == "" && n.Policy != "" && n.Revision == was.Revision+1
 	needsOtherTags := len(was.Tags)+len(was.Capabilities) > 0 // the tags of the policy would give the former rules another meaning
 	if !isFirstPolicy || needsOtherTags || n.Authorized < twoStepsFrom {
 		return nil
 	}
-	takes := min(tagsShownIn+int64(n.Authorized)*1000/tagsPerSecond, longestStep)
+	online := countOnline()
+	if online < twoStepsFrom {
+		return nil
+	}
+	takes := min(tagsShownIn+int64(online)*1000/tagsPerSecond, longestStep)
 	return &firstStep{revision: n.Revision, formerRules: was.Rules, changedAt: changedAt, until: began + takes, latest: began + longestStep}
 }
 
@@ -97,12 +103,28 @@ func (f *follower) beginFirstStep(old *network.Set, was, n *network.Entry) bool 
 	if f.old.Changed() == n.Changed {
 		changedAt = f.old.ChangedAt()
 	}
-	step := newFirstStep(was, n, changedAt, f.steady()-max(0, f.date()-changedAt))
+	step := newFirstStep(was, n, func() int { return f.countOnline(n.ID) }, changedAt, f.steady()-max(0, f.date()-changedAt))
 	if step == nil || step.until <= f.steady() {
 		return false
 	}
 	f.firstSteps.begin(n.ID, step)
 	return true
+}
+
+// countOnline returns how many devices of a network are online at any member, as far as the log shows.
+func (f *follower) countOnline(id vl2.NetworkID) (online int) {
+	records := f.view.State().Records
+	for d := range f.old.Devices(id) {
+		if !d.Authorized || !d.HasKey {
+			continue
+		}
+		member, _ := f.presence.memberOf(d.Address)
+		logged := lastseen.Read(records, lastseen.Key{Network: id, Address: d.Address})
+		if isNew := logged.At == 0 && member != 0; logged.Online || isNew {
+			online++
+		}
+	}
+	return online
 }
 
 // endFirstSteps plans the pushes of the second step.

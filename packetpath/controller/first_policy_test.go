@@ -13,14 +13,16 @@ func firstPolicyOf(devices int) (was, n *network.Entry) {
 	return was, &network.Entry{Network: &network.Network{ID: 1, Revision: 5, Policy: "everybody reaches nas"}, Authorized: devices}
 }
 
+func online(n int) func() int { return func() int { return n } }
+
 func TestLengthOfTheFirstStep(t *testing.T) {
 	for _, c := range []struct {
 		name    string
-		devices int
+		devices int // that are online
 		change  func(was *network.Network)
 		wantMs  int64 // 0: one step
 	}{
-		{"a small network", twoStepsFrom - 1, nil, 0},
+		{"few devices are online", twoStepsFrom - 1, nil, 0},
 		{"10,000 devices", 10_000, nil, 4_000},
 		{"a million", 1_000_000, nil, longestStep},
 		{"a second policy", 10_000, func(was *network.Network) { was.Policy = "everybody reaches everybody" }, 0},
@@ -28,12 +30,12 @@ func TestLengthOfTheFirstStep(t *testing.T) {
 		{"flow rules with capabilities", 10_000, func(was *network.Network) { was.Capabilities = []network.Capability{{ID: 1}} }, 0},
 		{"other rules may have come between", 10_000, func(was *network.Network) { was.Revision-- }, 0},
 	} {
-		was, n := firstPolicyOf(c.devices)
+		was, n := firstPolicyOf(max(c.devices, 40_000))
 		if c.change != nil {
 			c.change(was.Network)
 		}
 		got := int64(0)
-		if step := newFirstStep(was, n, 0, 0); step != nil {
+		if step := newFirstStep(was, n, online(c.devices), 0, 0); step != nil {
 			got = step.until
 		}
 		if got != c.wantMs {
@@ -46,7 +48,7 @@ func TestWhoKeepsTheFormerRules(t *testing.T) {
 	const changedAt = 1_000
 	was, n := firstPolicyOf(10_000)
 	var steps firstSteps
-	steps.begin(n.ID, newFirstStep(was, n, changedAt, 0))
+	steps.begin(n.ID, newFirstStep(was, n, online(10_000), changedAt, 0))
 	for _, c := range []struct {
 		name         string
 		network      network.Network
@@ -70,7 +72,7 @@ func TestTheSecondStepWaitsForThePushes(t *testing.T) {
 	for pushingFor, want := range map[int64]int64{0: 4_000, 10_000: 10_000 + tagsShownIn, 60_000: longestStep} {
 		was, n := firstPolicyOf(10_000)
 		var steps firstSteps
-		steps.begin(n.ID, newFirstStep(was, n, 0, 0))
+		steps.begin(n.ID, newFirstStep(was, n, online(10_000), 0, 0))
 		now := int64(0)
 		for len(steps.end(now, func(vl2.NetworkID) bool { return now <= pushingFor })) == 0 {
 			now += followEvery.Milliseconds()

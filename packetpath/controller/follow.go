@@ -51,6 +51,11 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 			}
 		case r := <-c.receipts:
 			f.takeReceipt(r)
+		case look := <-c.inspections:
+			look(f)
+			if changed != nil {
+				tick, changed = wait.NextTick(followEvery), nil
+			}
 		case <-changed:
 			tick, changed = wait.NextTick(followEvery), nil
 		case now := <-tick:

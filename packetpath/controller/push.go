@@ -114,7 +114,9 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	seen.bindings.pushed(bindings, a.update)
 	w.noteHopUser(a.deviceKey, &plan, to.routes)
 	to.space = w.space
-	sent := w.sendConfiguration(a, to.routes, w.configure(n, to, seen, pushed, signer), signer)
+	config := w.configure(n, to, seen, pushed, signer)
+	w.deliveries.carries(a, to.edition)
+	sent := w.sendConfiguration(a, to.routes, config, signer)
 	w.count(ctx, a, sent, &w.counters.Pushed)
 	if hasJustCome := w.steady()-seen.asked.Load() < askEvery; !sent && !hasJustCome { // one that has may not be attached yet
 		w.rerouter.forget(seen)
@@ -227,14 +229,15 @@ func (c *Controller) Configured(device vl1.Address, id vl2.NetworkID, update uin
 
 // readConfirmation ends a delivery. A device that has confirmed an interim step gets the wanted routes next.
 func (w *worker) readConfirmation(c confirmation) {
-	serial, isCurrent := w.deliveries.confirm(c.deviceKey, uint32(c.update))
+	done, isCurrent := w.deliveries.confirm(c.deviceKey, uint32(c.update))
 	seen := w.devices.find(c.deviceKey)
 	if seen == nil {
 		return
 	}
 	seen.bindings.confirmed(uint32(c.update))
 	if isCurrent {
-		seen.confirmed.Store(serial)
+		seen.confirmed.Store(done.built)
+		seen.confirm(done.edition)
 	}
 	if w.rerouter.confirm(seen, c.network, c.update) {
 		w.deliveries.toDevice(c.deviceKey, reasonReroute, 0, time.Now())

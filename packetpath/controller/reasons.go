@@ -23,6 +23,7 @@ const (
 	reasonDeletion                      // the network is gone
 	reasonClock                         // other devices would refuse its certificates, because their time has made a step
 	reasonRenewal                       // it does not ask, and its certificates are getting old
+	reasonConfirmation                  // an operator waits for a change, and the device has not confirmed its configuration
 	reasonCount
 )
 
@@ -82,6 +83,7 @@ var schedules = [reasonCount]schedule{
 	reasonDeletion:        {name: "deletion", priority: priorityBulk, retries: bulkRetries},
 	reasonClock:           {name: "clock", priority: priorityBulk, retries: bulkRetries},
 	reasonRenewal:         {name: "renewal", priority: priorityBulk, retries: bulkRetries},
+	reasonConfirmation:    {name: "confirmation", priority: priorityBulk, retries: bulkRetries},
 }
 
 func seconds(all ...float64) (durations []time.Duration) {

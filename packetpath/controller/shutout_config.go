@@ -56,7 +56,7 @@ func (f *follower) expireLeavers() {
 func (w *worker) closeIfOpen(q *packetpath.NetworkRequest, seen *device) {
 	k := deviceKey{q.Network, q.Device.Address}
 	was, isListed := w.leavers.find(k)
-	if isListed && (!was.HasKey || was.Key == q.Device.Key) && q.Time != 0 && q.Time != seen.closedAt.Load() {
+	if isListed && (!was.HasKey || was.Key == q.Device.Key) && seen.held() != closedEdition {
 		w.deliveries.toDevice(k, reasonRefusal, 0, time.Now())
 	}
 }
@@ -85,7 +85,8 @@ func (w *worker) pushClosed(a *attempt, state *fsm.State, signer *vl1.SecretIden
 		return false
 	}
 	config.Time = w.issue(seen, was, 0)
-	seen.closedAt.Store(config.Time)
+	seen.offer(config.Time, closedEdition)
+	w.deliveries.carries(a, closedEdition)
 	sent = true
 	vl2.Chunks(n.ID, uint64(a.update), vl2.AppendConfig(w.space.config, &config), signer, func(chunk []byte) {
 		sent = w.out.Push(signer.Address, a.device, vl1.VerbNetworkConfig, chunk) && sent

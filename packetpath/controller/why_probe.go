@@ -217,6 +217,7 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 	}
 	r.Behind = n.Revision < q.NetworkRevision || d.Revision < q.DeviceRevision
 	r.Ahead = n.Revision > q.NetworkRevision || d.Revision > q.DeviceRevision
+	r.FormerRules = c.firstSteps.formerRules(n.Network, d, c.steady()) != nil
 	r.InLAN = c.isInLAN(state, n, d, q.Flow.Dest)
 	client := c.devices.get(deviceKey{n.ID, d.Address})
 	r.LinkOnly = client.software().isAndroid // the app would take the MAC of the root for that of the other device

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -30,6 +31,19 @@ type Holding struct {
 	NetworkName string        `json:"network_name,omitempty"`
 	State       string        `json:"state"`            // active, blocked, expired, prepared or ended
 	Detail      string        `json:"detail,omitempty"` // for people
+}
+
+// NetworksOfDevices returns the networks of the devices among the holdings of a person.
+func (p *Person) NetworksOfDevices() (all []vl2.NetworkID) {
+	if p.Holdings == nil {
+		return nil
+	}
+	for _, h := range p.Holdings.Items {
+		if h.Kind == HoldingDevice && !slices.Contains(all, h.Network) {
+			all = append(all, h.Network)
+		}
+	}
+	return all
 }
 
 // Kinds of a [Holding].

@@ -111,7 +111,7 @@ func (s *Server) syncFirst(r *route, next http.HandlerFunc) http.HandlerFunc {
 		ownCopy, _ := strconv.ParseBool(req.URL.Query().Get("stale"))
 		switch {
 		case r == snapshot.route && !ownCopy: // the state comes from the leader
-		case r == status.route, r == diagnose.route:
+		case r == status.route, r == diagnose.route, r == enforcement.route:
 			SyncQuickly(req.Context(), source, w.Header())
 		default:
 			source.Staleness(req.Context()).SetHeader(w.Header())

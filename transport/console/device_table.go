@@ -14,6 +14,7 @@ import (
 // importData is the form for a table of devices, or what the table does.
 type importData struct {
 	networkData
+	Reached  string                 // whether the devices have confirmed the import
 	Result   *admin.ImportedDevices // nil: no table was sent yet
 	Unlisted int                    // devices that Result counts and does not list
 	// Checked is the table in base64 after a dry run. The page sends it again, because a browser does not keep the chosen file.
@@ -54,6 +55,8 @@ func importTable(dryRun bool) func(*request) (string, error) {
 			d.Checked = base64.StdEncoding.EncodeToString(table)
 		} else if after, err := q.network(); err == nil {
 			d.Network = after
+			q.changed = append(q.changed, n.ID)
+			d.Reached = q.awaitDevices("The table is imported")
 		}
 		if q.attempt.What != "" && !q.attempt.Recorded {
 			q.Record(q.Context(), q.session.user, q.attempt.What)

@@ -119,6 +119,7 @@ func (q *request) saveChange(c *admin.Change, done string) (string, error) {
 	if err != nil || n == nil {
 		return done, err
 	}
+	q.changed = append(q.changed, c.ID)
 	return withWarnings(done, unexpected(n.Warnings, effects)), nil
 }
 
@@ -133,6 +134,7 @@ func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, erro
 		return "", err
 	}
 	changed, err := q.ChangeDevices(q.recordedAs("change devices: "+c.Detail()), c)
+	q.changed = append(q.changed, c.Network)
 	warnings := admin.Warnings(effects)
 	for i := range changed {
 		warnings = append(warnings, changed[i].Warnings...)

@@ -155,7 +155,7 @@ func networkSettings() *page {
 				}
 				done := "Network " + n.Name + " deleted"
 				_, err := q.DeleteNetwork(q.recordedAs("delete network "+n.ID.String()), n.ID)
-				q.next = "/networks"
+				q.next, q.changed = "/networks", append(q.changed, n.ID)
 				return done, err
 			})},
 		},

@@ -143,6 +143,7 @@ func barPerson(barred bool) func(*request) (string, error) {
 		case err != nil:
 			return "", err
 		case barred:
+			q.changed = p.NetworksOfDevices()
 			return blockedText(q, source, p), nil
 		}
 		if p.Subject == "" && p.Devices == 0 {

@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // Options configure the console.
@@ -127,7 +128,7 @@ func pages() []*page {
 		deviceList("/{$}"), deviceList("/devices"), manual(),
 		overview(), peerList(), peerDetails(), peopleList(), personDetails(), invitationList(), changeList(),
 		networkList(), networkDevices(), networkDevice(), networkRoutes(), networkSettings(), networkServices(), networkRules(),
-		deviceImport(), deviceExport(), networkInvitations(), networkWhy(), policyHistory(),
+		deviceImport(), deviceExport(), networkInvitations(), networkWhy(), policyHistory(), networkProgress(),
 		memberList(), backupList(), upgradeProgress(), worldMap(), planet(), planetFile(), tokenList(), tokenDetails(), webhookList(),
 	}
 }
@@ -177,12 +178,13 @@ type request struct {
 	Source
 	server  *Server
 	session *session
-	next    string        // where the browser goes after a change; "": it stays
-	result  any           // what the page shows after an action, instead of a redirect; may be nil
-	attempt admin.Attempt // of a change: see [request.recordedAs]
-	held    *heldChange   // nil: no change waits for its confirmation
-	field   string        // see [view]
-	stale   *admin.Stale  // nil: the page shows every change that was acknowledged before the request
+	changed []vl2.NetworkID // by the action: see [request.awaitDevices]
+	next    string          // where the browser goes after a change; "": it stays
+	result  any             // what the page shows after an action, instead of a redirect; may be nil
+	attempt admin.Attempt   // of a change: see [request.recordedAs]
+	held    *heldChange     // nil: no change waits for its confirmation
+	field   string          // see [view]
+	stale   *admin.Stale    // nil: the page shows every change that was acknowledged before the request
 }
 
 // optional returns the source as an interface that [Source] does not include.
@@ -454,7 +456,7 @@ func (s *Server) change(w http.ResponseWriter, r *http.Request, p *page) {
 		s.render(w, http.StatusOK, q, p, q.result, nil)
 		return
 	}
-	q.session.setNotice(done)
+	q.session.setNotice(q.awaitDevices(done))
 	if !q.attempt.Recorded {
 		s.source.Record(r.Context(), q.session.user, cmp.Or(q.attempt.What, done))
 	}

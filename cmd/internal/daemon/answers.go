@@ -31,7 +31,7 @@ type answers struct {
 	*agent.Server
 	*restore.Live
 	*netadmin.Service
-	admin.Diagnoser
+	deviceChecks
 	backups
 	admin.GeoDatabases
 	admin.Upstreams
@@ -45,7 +45,11 @@ type answers struct {
 // These are embedded under names that their methods do not have.
 type (
 	secondCluster = admin.Fleet
-	hooks         = interface {
+	deviceChecks  = interface {
+		admin.Diagnoser
+		admin.Enforcer
+	}
+	hooks = interface {
 		admin.Webhooks
 		admin.WebhookRotator
 	}

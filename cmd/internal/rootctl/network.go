@@ -18,9 +18,10 @@ func newNetwork(e *env) *cobra.Command {
 	c := group("network", "Create and manage virtual networks",
 		"The cluster is the controller of its virtual networks: it decides which devices belong to them, and every server answers the devices.\n\n"+
 			"NETWORK is a network's name, its ID, or the beginning of the ID.",
-		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), newNetworkSet(e), newNetworkDelete(e),
+		newNetworkCreate(e), newNetworkList(e), newNetworkShow(e), e.restricting(newNetworkSet(e)), e.restricting(newNetworkDelete(e)),
 		newNetworkAdopt(e), newNetworkController(e),
-		newNetworkExport(e), newNetworkApply(e), newNetworkDevice(e), newNetworkInvite(e), newNetworkInvitation(e), newNetworkMove(e),
+		newNetworkExport(e), e.restricting(newNetworkApply(e)), newNetworkDevice(e),
+		newNetworkInvite(e), newNetworkInvitation(e), newNetworkMove(e),
 		newNetworkWhy(e),
 		e.changingBelow(newNetworkRules(e), "set"),
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
@@ -272,7 +273,7 @@ func newNetworkDelete(e *env) *cobra.Command {
 		Use:   "delete NETWORK",
 		Short: "Delete a network",
 		Long: "delete removes a network with all its devices and addresses. " +
-			"Devices that are online lose their addresses in it at once.\n\n" +
+			"It returns when the devices that are online have given up their addresses in it.\n\n" +
 			"To undo it, rootctl restore --network NETWORK prints the command.",
 		Example:           "  rootctl network delete home",
 		ValidArgsFunction: e.completeNetworks(),
@@ -289,6 +290,7 @@ func newNetworkDelete(e *env) *cobra.Command {
 				}
 			}
 			gone, err := e.rootd().DeleteNetwork(cmd.Context(), n.ID)
+			e.noteChanged(n.ID)
 			return e.print(gone, err, func() {
 				e.printf("deleted network %s (%s) with %s\n", gone.ID, orDash(gone.Name), plural(gone.Devices, "device", "devices"))
 			})

@@ -15,10 +15,10 @@ import (
 func newNetworkDevice(e *env) *cobra.Command {
 	c := group("device", "List, authorize and block the devices of a network",
 		"DEVICE is a device's address, the beginning of it, or its name.",
-		newDeviceList(e), newDeviceShow(e), newDeviceImport(e), newDeviceGive(e),
-		e.changing(newDeviceAuthorize(e)), e.changing(newDeviceBlock(e)), e.changing(newDeviceUnblock(e)),
-		e.changing(newDeviceName(e)), newDeviceSet(e), e.changing(newDeviceForget(e)))
-	addFormer(c, map[string]*cobra.Command{"deauthorize": e.changing(newDeviceBlock(e))})
+		newDeviceList(e), newDeviceShow(e), e.restricting(newDeviceImport(e)), e.restricting(newDeviceGive(e)),
+		e.changing(newDeviceAuthorize(e)), e.restricting(e.changing(newDeviceBlock(e))), e.changing(newDeviceUnblock(e)),
+		e.changing(newDeviceName(e)), e.restricting(newDeviceSet(e)), e.restricting(e.changing(newDeviceForget(e))))
+	addFormer(c, map[string]*cobra.Command{"deauthorize": e.restricting(e.changing(newDeviceBlock(e)))})
 	return c
 }
 
@@ -132,8 +132,8 @@ func newDeviceBlock(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "block NETWORK DEVICE...",
 		Short: "Block devices: revoke their access to a network",
-		Long: "block revokes the access of devices: all other devices in the network refuse them within 3 seconds. " +
-			"Of more than 60 running devices, each is told to stop at once, but the others learn of only 1,000 a minute. " +
+		Long: "block revokes the access of devices. It returns when the devices that are online have confirmed that, and names those " +
+			"that do not. Of more than ten devices, each is told to stop at once, but the others learn of only 1,000 a minute. " +
 			"They keep their names and addresses, in case you unblock them. " +
 			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
 			"A public network keeps nobody out, so block is refused there.",
@@ -146,7 +146,6 @@ func newDeviceBlock(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			e.noteSlowRevocations(countWithAccess(result.DevicesBefore))
 			before := devicesBefore(result)
 			return e.printDevices(result.Devices, func(d *admin.Device) string {
 				if was := before[d.Address]; was.Created.IsZero() {
@@ -194,24 +193,6 @@ func (e *env) checkBlocked(ctx context.Context, network string, names []string) 
 		}
 	}
 	return nil
-}
-
-func countWithAccess(devices []admin.Device) (n int) {
-	for i := range devices {
-		if devices[i].Authorized {
-			n++
-		}
-	}
-	return n
-}
-
-// noteSlowRevocations warns that a command has returned before all the devices that it has revoked are out.
-func (e *env) noteSlowRevocations(revoked int) {
-	const inOnePacket = 60
-	if revoked > inOnePacket {
-		e.note("warning: these devices are told to stop at once, but the others may still accept one that does not: " +
-			"clients check revocations slowly, so they get about 1,000 a minute, those of running devices first")
-	}
 }
 
 func newDeviceName(e *env) *cobra.Command {

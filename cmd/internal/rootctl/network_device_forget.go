@@ -119,8 +119,6 @@ func (e *env) forgetDevices(ctx context.Context, network string, names []string)
 	slices.SortFunc(gone, func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
 	if n.Public {
 		e.note("warning: network %s is public, so it keeps nobody out: a device that still runs is back within a minute", nameOf(n))
-	} else {
-		e.noteSlowRevocations(countWithAccess(gone))
 	}
 	return e.printDevices(gone, func(*admin.Device) string { return "forgotten" })
 }

@@ -86,6 +86,7 @@ func newDeviceGive(e *env) *cobra.Command {
 					e.printf("%s would belong to %s.\nNothing was changed (--dry-run).\n", d.Address, cmp.Or(given.Owner, "nobody"))
 				})
 			}
+			e.noteChanged(n.ID)
 			if _, d, err = e.knownDevice(cmd.Context(), n.ID.String(), d.Address.String()); err != nil {
 				return err
 			}

@@ -92,6 +92,7 @@ func importDevices(ctx context.Context, e *env, q admin.DeviceImport) error {
 	if err != nil {
 		return err
 	}
+	e.noteChanged(q.Network)
 	const mostListed = 20
 	return e.printImport(done, mostListed)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // changeOptions belong to a command that changes a network or its devices.
@@ -20,6 +21,8 @@ type changeOptions struct {
 
 	hint   string          // printed once, after the first warnings
 	warned map[string]bool // a preview and the answer to the change have the same warnings
+
+	networks []vl2.NetworkID // that were changed: see [env.restricting]
 }
 
 // errDryRun ends a command after its preview, with success.
@@ -126,6 +129,9 @@ func (e *env) runNetworkCommand(
 		e.printEffects(r.Preview.Effects)
 	}
 	e.printWarnings(warningsOf(r))
+	if r.Before != nil {
+		e.noteChanged(r.Before.ID)
+	}
 	return r, nil
 }
 
@@ -168,6 +174,7 @@ func (e *env) sendNetworkChange(ctx context.Context, c *admin.Change) (*admin.Ne
 	n, err := e.rootd().ChangeNetwork(ctx, c)
 	if err == nil {
 		e.printWarnings(n.Warnings)
+		e.noteChanged(n.ID)
 	}
 	return n, err
 }

@@ -86,6 +86,9 @@ func networkApply(ctx context.Context, e *env, path string, o *admin.NetworkFile
 		}
 	}
 	a, err := send(*o, map[bool]string{true: "checking", false: "applying"}[o.DryRun])
+	if err == nil && !o.DryRun {
+		e.noteChanged(a.ID)
+	}
 	err = e.print(a, err, func() {
 		if !asks {
 			e.showDifferences(e.stdout, a)

@@ -209,7 +209,7 @@ func newNetworkInvitation(e *env) *cobra.Command {
 			})
 		}),
 	}
-	return group("invitation", "List and revoke invitations", "rootctl network invite makes them.", list, newInvitationRevoke(e))
+	return group("invitation", "List and revoke invitations", "rootctl network invite makes them.", list, e.restricting(newInvitationRevoke(e)))
 }
 
 func newInvitationRevoke(e *env) *cobra.Command {
@@ -226,6 +226,9 @@ func newInvitationRevoke(e *env) *cobra.Command {
 				return err
 			}
 			v := result.Revoked
+			if cascade && !dryRun {
+				e.noteChanged(result.Before.ID)
+			}
 			err = e.print(v, nil, func() {
 				e.printf("invitation %s is %s; it has authorized %s: see rootctl audit-log\n", v.ID, v.State, plural(v.Used, "device", "devices"))
 				if v.Cascade != nil {

@@ -19,7 +19,7 @@ func newNetworkRules(e *env) *cobra.Command {
 			"  tag role is staff or guest\n  staff reaches printer on tcp/9100\n  everybody reaches dns\n"+
 			"  group=admins reach 192.168.7.0/24\n\n"+
 			"Rules are written in the language of ZeroTier's rules editor, or as JSON of the API of ZeroTier's controller.",
-		newRulesShow(e), newRulesSet(e), newRulesHistory(e), newRulesExplain(e))
+		newRulesShow(e), e.restricting(newRulesSet(e)), newRulesHistory(e), newRulesExplain(e))
 }
 
 func newRulesShow(e *env) *cobra.Command {

@@ -29,7 +29,7 @@ func newPerson(e *env) *cobra.Command {
 	}
 	const long = "A person is an e-mail address, in whichever form you type or paste it. Their devices, invitations and API tokens have it " +
 		"as their --owner. Their operator certificates and console links have it as their name."
-	c := group("person", "List, show and block people", long, list, newPersonShow(e), newPersonBlock(e), newPersonUnblock(e))
+	c := group("person", "List, show and block people", long, list, newPersonShow(e), e.restricting(newPersonBlock(e)), newPersonUnblock(e))
 	addFormer(c, map[string]*cobra.Command{"shut-out": newPersonBlock(e), "readmit": newPersonUnblock(e)})
 	return c
 }
@@ -123,6 +123,9 @@ func newPersonBlock(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			for _, id := range p.NetworksOfDevices() {
+				e.noteChanged(id)
+			}
 			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialPerson, Name: q.Name}, cascade, nil)
 			return e.print(blockedPerson{p, children}, err, func() {
 				e.printBlocked(cmd.Context(), p)
@@ -137,7 +140,6 @@ func newPersonBlock(e *env) *cobra.Command {
 
 func (e *env) printBlocked(ctx context.Context, p *admin.Person) {
 	e.printf("%s is blocked, with %s\n", p.Name, plural(p.Devices, "device", "devices"))
-	e.noteSlowRevocations(p.Devices)
 	if p.Holdings == nil {
 		e.note("warning: this rootd is too old to end the tokens and console links of a person; see rootctl api-token list")
 		return

@@ -338,8 +338,23 @@ func only(device *admin.Device, ip netip.Addr) *admin.Device {
 	return &d
 }
 
+// withOtherRules returns the devices that have not confirmed the rules which were judged, or "".
+func (d *diagnosis) withOtherRules() string {
+	var names []string
+	for _, p := range d.parties() {
+		if r := d.reportOf(p); r.FormerRules || r.Ahead || !r.Seen.Has(Configured) {
+			names = append(names, p.String())
+		}
+	}
+	return strings.Join(names, " and ")
+}
+
 func (d *diagnosis) rules() bool {
 	if d.dropped != "" {
+		if others := d.withOtherRules(); others != "" {
+			const finding = "it may still pass, because %s may have other rules; by the current ones, %s"
+			return d.fail("rules", &cause{kind: admin.CauseRule, finding: fmt.Sprintf(finding, others, d.dropped), hint: d.openHint})
+		}
 		const hint = "change the rules or the policy, or the tags of a device"
 		return d.fail("rules", &cause{kind: admin.CauseRule, finding: d.dropped, hint: hint})
 	}

@@ -58,6 +58,8 @@ type Report struct {
 	InLAN   bool   `json:"in_lan,omitempty"` // it gets no route, because it is in the LAN of the destination
 	// Missed is true if the device had not confirmed its last configuration when the check began. The check then delivers it.
 	Missed bool `json:"missed,omitempty"`
+	// FormerRules is true if it has the rules from before the first policy, because other devices still wait for their tags.
+	FormerRules bool `json:"former_rules,omitempty"`
 	// Failure is why the member could not ask the device. Untestable is why the device cannot get test packets.
 	Failure    string `json:"failure,omitempty"`
 	Untestable string `json:"untestable,omitempty"`
@@ -94,6 +96,7 @@ func Merge(reports []Report) (all Report) {
 		r := &serving[1+i]
 		all.Seen |= r.Seen
 		all.Ahead, all.Missed = all.Ahead || r.Ahead, all.Missed || r.Missed
+		all.FormerRules = all.FormerRules || r.FormerRules
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
 		all.Quiet = min(all.Quiet, r.Quiet)
 		all.Answered = latest(all.Answered, r.Answered)

@@ -37,13 +37,16 @@ func (d *diagnosis) devices() bool {
 			d.skip("device", fmt.Sprintf("%s answers, but %s", p, r.Failure), askAgain)
 		case r.Failure != "":
 			d.skip("device", fmt.Sprintf("%s was not reached: %s", p, r.Failure), askAgain)
+		case r.FormerRules:
+			why := fmt.Sprintf("%s still has the rules from before the first policy, until all devices have its tags", p)
+			d.skip("device", why, "ask again in half a minute")
 		case r.Missed:
 			why := fmt.Sprintf("%s had missed its last configuration, and got it from this check", p)
 			d.skip("device", why, "try the connection again; if devices often miss configurations, their paths lose large UDP packets")
 		case r.Ahead:
 			d.skip("device", fmt.Sprintf("server %s has newer settings for %s than this server", r.Member, p), "ask that server")
 		default:
-			d.pass("device", "%s answers server %s, and has the current configuration", p, r.Member)
+			d.pass("device", "%s answers server %s, and has confirmed the current configuration and rules", p, r.Member)
 		}
 	}
 	return true

@@ -1,0 +1,67 @@
+package controller
+
+import (
+	"math"
+
+	"github.com/rootd/rootd/fsm/network"
+)
+
+// edition identifies what a configuration was built from: the lower half of the log index of the last change of its network or its device.
+type edition uint32
+
+const (
+	unknownEdition edition = 0 // also that of a first policy's first step
+	closedEdition  edition = math.MaxUint32
+)
+
+func editionOf(n *network.Network, d *network.Device) edition {
+	return edition(max(n.Changed, d.Changed))
+}
+
+// covers reports whether a configuration has the changes up to a log index.
+func (e edition) covers(index uint64) bool {
+	return e != unknownEdition && e != closedEdition && int32(e-edition(index)) >= 0
+}
+
+// heldConfig is the configuration that a device has shown to have. It confirms each push, and each request names the one that it holds.
+type heldConfig struct {
+	offeredAt     int64 // time of the latest configuration that this member has sent, ms
+	offered, held edition
+}
+
+// offer records a configuration that is being sent.
+func (d *device) offer(time int64, e edition) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if time > d.config.offeredAt {
+		d.config.offeredAt, d.config.offered = time, e
+	}
+}
+
+// named records the time of the configuration that a request names. 0 stands for none.
+func (h *heldConfig) named(time int64) {
+	switch time {
+	case 0:
+		h.held = closedEdition // no frame passes either
+	case h.offeredAt:
+		h.held = h.offered
+	default:
+		h.held = unknownEdition
+	}
+}
+
+func (d *device) confirm(e edition) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.config.held = e
+}
+
+// held returns the configuration of a device, which may be nil.
+func (d *device) held() edition {
+	if d == nil {
+		return unknownEdition
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.config.held
+}
