@@ -26,6 +26,7 @@ var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "
 
 // member is a source with one network, whose names are all the same text.
 type member struct {
+	unreached string // the name of a device that confirms no change; "": none
 	Source
 	optionalParts
 	name    string

@@ -40,3 +40,11 @@ func TestWhy(t *testing.T) {
 		}
 	}
 }
+
+func (m *member) Enforcement(context.Context, *admin.EnforcementQuery) (*admin.Enforcement, error) {
+	if m.unreached == "" {
+		return &admin.Enforcement{Settled: true, Holds: true}, nil
+	}
+	devices := []admin.UnreachedDevice{{Name: m.unreached, Lacks: admin.LacksRevocation}}
+	return &admin.Enforcement{Settled: true, Online: 3, Unreached: 1, Devices: devices}, nil
+}
