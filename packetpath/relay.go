@@ -81,8 +81,8 @@ func (w *worker) relay(b []byte, hopByte int, from origin) *session {
 func (w *worker) pass(b []byte, hopByte int, to origin) {
 	w.inc(Relayed)
 	w.add(RelayedBytes, len(b))
-	if w.watches != nil && hopByte == headHops {
-		w.showRelayed(b)
+	if w.watches != nil {
+		w.showRelayed(b, hopByte == headHops)
 	}
 	b[hopByte]++ // below maxHops, so there is no carry into the flags
 	w.post(to, b)

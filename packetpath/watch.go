@@ -18,11 +18,12 @@ type Watcher interface {
 type watch struct {
 	device vl1.Address
 	Watcher
+	meter *relayMeter // in place of the two: it counts the relayed packets of all devices
 }
 
 // Watch shows a watcher the packets of a device, until stop is called. Any goroutine may call it.
 func (r *Root) Watch(device vl1.Address, watcher Watcher) (stop func()) {
-	added := &watch{device, watcher}
+	added := &watch{device: device, Watcher: watcher}
 	r.changeWatches(func(all []*watch) []*watch { return append(all, added) })
 	if r.lane != nil {
 		r.lane.Revoke(device) // the express lane would hide relayed packets
@@ -56,24 +57,26 @@ func (w *worker) takenByWatcher(device vl1.Address, p vl1.Packet) (taken bool) {
 		return false
 	}
 	for _, x := range *w.watches {
-		if x.device == device && x.Heard(p.Verb(), p.Payload()) {
+		if x.meter == nil && x.device == device && x.Heard(p.Verb(), p.Payload()) {
 			taken = true
 		}
 	}
 	return taken
 }
 
-// showRelayed shows a relayed packet to the watchers of its receiver.
-func (w *worker) showRelayed(p vl1.Packet) {
+// showRelayed shows a relayed packet or fragment to the meters, and a packet to the watchers of its receiver.
+func (w *worker) showRelayed(p vl1.Packet, isHead bool) {
 	for _, x := range *w.watches {
-		if x.device == p.Dest() {
+		if x.meter != nil {
+			x.meter.count(p, isHead)
+		} else if isHead && x.device == p.Dest() {
 			x.Relayed(p.Source())
 		}
 	}
 }
 
 func (w *worker) isWatched(device vl1.Address) bool {
-	return w.watches != nil && slices.ContainsFunc(*w.watches, func(x *watch) bool { return x.device == device })
+	return w.watches != nil && slices.ContainsFunc(*w.watches, func(x *watch) bool { return x.device == device || x.meter != nil })
 }
 
 // Doubt has the path to a device tested. A client that has restarted is then reached on its new path.

@@ -414,6 +414,15 @@ func (c *Cluster) Run(ctx context.Context, answers admin.Source) error {
 	return g.Wait()
 }
 
+// RoundTripTo returns the round trip of the link to another member. ok is false while it is not measured.
+func (c *Cluster) RoundTripTo(id table.MemberID) (_ time.Duration, ok bool) {
+	if c.Network == nil {
+		return 0, false
+	}
+	rtt, ok := c.Network.Link.RTT(uint16(id))
+	return rtt.Smoothed, ok
+}
+
 // RunLink is the part of [Cluster.Run] that carries packets between members. It needs neither the log nor the data directory.
 func (c *Cluster) RunLink(ctx context.Context) error {
 	if c.Network == nil {

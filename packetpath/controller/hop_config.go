@@ -26,7 +26,7 @@ const (
 	neighbourSolicitation  = 135
 	neighbourAdvertisement = 136
 	minRuleBytes           = 2  // an action
-	roomForCheck           = 48 // rules that the bindings leave to network why
+	roomForCheck           = 54 // rules that the bindings leave to network why
 )
 
 // hopConfigOf returns the additions for a device.

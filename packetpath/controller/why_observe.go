@@ -25,6 +25,7 @@ const (
 	answerWithin   = 1900 * time.Millisecond // for a device to confirm its configuration; an older member needs [runsWithin]
 	directWithin   = 2 * time.Second         // for two devices to find a direct path
 	observeWithin  = 3400 * time.Millisecond // for all but the sender's turn; a gateway reports a missing host after 3 s
+	measureWithin  = 2500 * time.Millisecond // from the first sample on
 )
 
 // polling is the state of [inquiry.Observe].
@@ -37,6 +38,8 @@ type polling struct {
 
 	// Test packets go to each device once both have the rules of the check, and its turn has come.
 	toSender, toReceiver atomic.Bool
+	isMeasuring          atomic.Bool
+	measuredFrom         time.Duration // belongs to the goroutine of Observe
 
 	mu      sync.Mutex // guards the following
 	reports map[vl1.Address]map[table.MemberID]datedReport
@@ -75,7 +78,8 @@ func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 		p.noteDelay(time.Since(due))
 		o, busy := p.observation()
 		elapsed := time.Since(began)
-		if !running || p.finished(&o, busy, elapsed) || elapsed > observeWithin+p.turns.Delay {
+		isOver := p.finished(&o, busy, elapsed) || elapsed > observeWithin+p.turns.Delay
+		if needsSamples := p.measure(&o, elapsed); !running || (isOver && !needsSamples) {
 			o.FoundDeadPath = p.turns.FoundDeadPath
 			return o
 		}
@@ -182,6 +186,20 @@ func (p *polling) finished(o *why.Observation, busy bool, elapsed time.Duration)
 	return !busy && o.Complete(p.flow, elapsed < directWithin+p.turns.Delay)
 }
 
+// measure begins the measurement once the path is settled, and reports whether it goes on.
+func (p *polling) measure(o *why.Observation, elapsed time.Duration) bool {
+	const answeredWithin = time.Second // a member that sends no sample by then is too old for it
+	if !p.isMeasuring.Load() {
+		if p.service != "" || !o.CanMeasure(elapsed < directWithin+p.turns.Delay) {
+			return false
+		}
+		p.measuredFrom = elapsed
+		p.isMeasuring.Store(true)
+	}
+	took, hasBegun := elapsed-p.measuredFrom, o.Sender.Readings.Sent > 0 && o.Receiver.Readings.Sent > 0
+	return !o.IsMeasured() && took < measureWithin && (hasBegun || took < answeredWithin)
+}
+
 func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,7 +221,7 @@ func (p *polling) poll(ctx context.Context, m *fsm.Member, device vl1.Address) {
 		maySend = &p.toSender
 	}
 	for {
-		q.Send = maySend.Load()
+		q.Send, q.Measure = maySend.Load(), p.isMeasuring.Load()
 		asked := time.Now()
 		r, err := p.askMember(ctx, m, &q)
 		if r.Reaches {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
@@ -27,12 +28,13 @@ const (
 )
 
 type probeRequest struct {
-	ID     uint64      `json:"id"`
-	Flow   why.Flow    `json:"flow"`
-	Device vl1.Address `json:"device"`
-	Test   bool        `json:"test,omitempty"` // the device gets the rules of the check
-	Send   bool        `json:"send,omitempty"` // and now the test packets
-	End    bool        `json:"end,omitempty"`
+	ID      uint64      `json:"id"`
+	Flow    why.Flow    `json:"flow"`
+	Device  vl1.Address `json:"device"`
+	Test    bool        `json:"test,omitempty"`    // the device gets the rules of the check
+	Send    bool        `json:"send,omitempty"`    // and now the test packets
+	Measure bool        `json:"measure,omitempty"` // and the samples of [why.Meter]
+	End     bool        `json:"end,omitempty"`
 	// What the asking member has judged.
 	NetworkRevision uint64 `json:"network_revision"`
 	DeviceRevision  uint64 `json:"device_revision"`
@@ -55,6 +57,7 @@ type probe struct {
 	stop   func()
 	expiry *time.Timer
 
+	meter            why.Meter
 	seen             atomic.Uint32
 	arrived, relayed atomic.Int64 // [wait.Millis]; 0: never
 	sent, pushed     atomic.Int64 // the same
@@ -62,6 +65,10 @@ type probe struct {
 }
 
 func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
+	if p.meter.Take(&p.flow, verb, payload) {
+		p.answered.Store(wait.Millis())
+		return true
+	}
 	seen, taken := p.flow.Read(p.id.Address, verb, payload)
 	if seen.Has(why.Alive) {
 		p.answered.Store(wait.Millis())
@@ -235,6 +242,10 @@ func (c *Controller) probeHere(ctx context.Context, q *probeRequest) (r why.Repo
 		}
 		p.sent.Store(now)
 	}
+	if q.Measure {
+		c.sendSamples(ctx, p)
+		r.ToMembers = c.roundTripsToMembers(state)
+	}
 	p.report(root, &r)
 	switch routes := client.routes.Load(); {
 	case interrupts && r.Seen.Has(why.Joined):
@@ -277,7 +288,11 @@ func (c *Controller) contact(ctx context.Context, p *probe, isTesting, mayPush b
 	if lastWasUnanswered := !seen.Has(why.Alive) && p.sent.Load() != 0; lastWasUnanswered {
 		c.messages.send(ctx, func(w *worker) { w.out.Doubt(p.id.Address) })
 	}
-	c.sendProbe(ctx, p, vl1.VerbEcho, p.flow.Echo())
+	if seen.Has(why.Alive) {
+		c.sendStamped(ctx, p, vl1.VerbEcho, p.flow.TimedEcho)
+	} else {
+		c.sendProbe(ctx, p, vl1.VerbEcho, p.flow.Echo())
+	}
 	if seen.Has(why.Alive) && !seen.Has(why.Joined) {
 		c.sendProbe(ctx, p, vl1.VerbExtFrame, p.flow.Knock())
 	}
@@ -295,6 +310,37 @@ func (c *Controller) sendTests(ctx context.Context, p *probe, n *network.Network
 		c.sendProbe(ctx, p, vl1.VerbError, p.flow.Challenge())
 		c.sendFrames(ctx, p, n, p.flow.Frames(p.id.Address, seen, linkOnly)...)
 	}
+}
+
+// sendSamples sends those that are due.
+func (c *Controller) sendSamples(ctx context.Context, p *probe) {
+	if !p.tests || !why.Seen(p.seen.Load()).Has(why.Configured) {
+		return
+	}
+	for range p.meter.Due(time.Now()) {
+		c.sendStamped(ctx, p, vl1.VerbExtFrame, func(now time.Time) []byte { return p.flow.Sample(p.id.Address, now) })
+	}
+}
+
+// sendStamped is [Controller.sendProbe] for a payload with the time at which it leaves.
+func (c *Controller) sendStamped(ctx context.Context, p *probe, verb vl1.Verb, payload func(now time.Time) []byte) {
+	c.messages.send(ctx, func(w *worker) {
+		w.out.ToDevice(&p.id, packetpath.ReturnPath{}, verb, payload(time.Now()))
+		w.out.Flush()
+	})
+}
+
+func (c *Controller) roundTripsToMembers(state *fsm.State) map[string]time.Duration {
+	if c.cluster == nil {
+		return nil
+	}
+	all := map[string]time.Duration{}
+	for i := range state.Members {
+		if rtt, ok := c.cluster.RoundTripTo(state.Members[i].ID); ok {
+			all[state.Members[i].Name] = rtt
+		}
+	}
+	return all
 }
 
 func (c *Controller) sendFrames(ctx context.Context, p *probe, n *network.Network, frames ...why.Frame) {
@@ -342,6 +388,7 @@ func (p *probe) report(root *packetpath.Root, r *why.Report) {
 	}
 	r.Seen, r.Missed = why.Seen(p.seen.Load()), p.missed
 	r.Arrived, r.Relayed, r.Quiet = since(&p.arrived), since(&p.relayed), since(&p.heard)
+	r.Readings = p.meter.Read(time.Now())
 	r.Answered = since(&p.answered)
 	r.NAT = root.NAT(p.id.Address)
 	peer, _ := root.Peer(p.id.Address)

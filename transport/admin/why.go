@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"net/netip"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -62,6 +64,23 @@ type WhyPath struct {
 	Relayed bool     `json:"relayed"`           // by this cluster, in at least one direction
 	Members []string `json:"members,omitempty"` // that relay
 	Why     string   `json:"why,omitempty"`     // they have no direct path
+	// Direct and ThroughServers are missing if they were not measured.
+	Direct         *PathQuality `json:"direct,omitempty"`
+	ThroughServers *PathQuality `json:"through_servers,omitempty"`
+	RelayIsBetter  bool         `json:"relay_is_better,omitempty"` // the hint then has the setting for it
+}
+
+// PathQuality is what a ping would show on a path, from 50 frames in each direction.
+type PathQuality struct {
+	LossPercent int     `json:"loss_percent"`
+	RoundTripMS float64 `json:"round_trip_ms,omitempty"` // missing: unknown
+}
+
+func (q PathQuality) String() string {
+	if q.RoundTripMS == 0 {
+		return fmt.Sprintf("%d %% loss", q.LossPercent)
+	}
+	return fmt.Sprintf("%d %% loss, %.0f ms", q.LossPercent, math.Ceil(q.RoundTripMS))
 }
 
 // Values of [Diagnosis.Cause].
@@ -78,6 +97,7 @@ const (
 	CauseRule          = "rule"
 	CauseGateway       = "gateway"
 	CausePath          = "path"     // frames leave one device, and do not arrive at the other
+	CauseLoss          = "loss"     // the path works, but loses many packets
 	CauseFirewall      = "firewall" // of the receiver
 	CauseClosed        = "closed"   // nothing listens on the port
 	CauseHost          = "host"     // a host behind a gateway, or the target of a service, does not answer

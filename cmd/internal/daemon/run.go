@@ -420,6 +420,7 @@ func (m *member) wire() error {
 	m.networks.SetFrames(m.services)
 	c.Attach(m.root, m.root.NewReceiver())
 	callSessions.Handle(c.Calls, m.handleSessions)
+	callRelayTraffic.Handle(c.Calls, m.handleRelayTraffic)
 	return nil
 }
 

@@ -13,7 +13,7 @@ func newNetworkWhy(e *env) *cobra.Command {
 		Use:   "why NETWORK FROM TO [PROTOCOL]",
 		Short: "Find out why a device cannot reach another one, a service or an IP address",
 		Long: "why checks the settings, asks both devices, and sends test packets through them. It ends at the first cause, and shows " +
-			"what to do. If all is well, it shows whether the devices are relayed.\n\n" +
+			"what to do. If all is well, it shows whether the devices are relayed, and the loss and the delay of their path.\n\n" +
 			"PROTOCOL is tcp/PORT, udp/PORT, icmp (the default), or the name of a port as in a policy, such as ssh. " +
 			"The exit code is 0 only if all is well.",
 		Example: "  rootctl network why home laptop printer\n  rootctl network why home laptop printer tcp/9100\n" +

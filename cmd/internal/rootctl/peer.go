@@ -18,7 +18,7 @@ import (
 func newPeer(e *env) *cobra.Command {
 	return group("device", "List and show the devices that use the root",
 		"These are all devices that the root knows, in a network or not. For those of one network, use rootctl network device.",
-		newPeerList(e), newPeerShow(e), newPeerImport(e))
+		newPeerList(e), newPeerShow(e), newPeerTop(e), newPeerImport(e))
 }
 
 func newPeerList(e *env) *cobra.Command {

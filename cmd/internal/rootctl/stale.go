@@ -22,7 +22,7 @@ const (
 func staleRuleOf(cmd *cobra.Command) staleRule {
 	waiting := []string{"init", "join", "recover", "upgrade", "restart", "backup drill", "snapshot drill", cobra.ShellCompRequestCmd}
 	readingVerbs := []string{
-		"list", "show", "status", "get", "history", "explain", "preview", "lookup", "inspect", "verify", "validate", "diff", "export", "why",
+		"list", "show", "status", "get", "history", "explain", "preview", "lookup", "inspect", "verify", "validate", "diff", "export", "why", "top",
 	}
 	reading := []string{
 		"access", "changes", "doctor", "rtt", "steering shadow", "backup save", "snapshot save",

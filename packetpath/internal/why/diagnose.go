@@ -42,6 +42,7 @@ type diagnosis struct {
 	passed   string   // the rule that accepts it
 	open     []string // what could not be checked, and keeps the result from being OK
 	openHint string
+	caveat   string // follows "all is well"
 }
 
 // Diagnose makes one check after the other, and ends at the first cause.
@@ -56,12 +57,12 @@ func Diagnose(q *Question, world World) *admin.Diagnosis {
 		}
 	}
 	if len(d.open) > 0 {
-		d.out.Cause, d.out.Hint = admin.CauseUnknown, d.openHint
+		d.out.Cause, d.out.Hint, d.out.Command = admin.CauseUnknown, d.openHint, ""
 		d.out.Finding = "no cause was found, but not everything could be checked: " + strings.Join(d.open, "; ")
 		return d.out
 	}
 	d.out.OK = true
-	d.out.Finding = fmt.Sprintf("all is well: %s reaches %s on %s", d.out.From, d.out.To, d.out.Protocol)
+	d.out.Finding = fmt.Sprintf("all is well: %s reaches %s on %s%s", d.out.From, d.out.To, d.out.Protocol, d.caveat)
 	return d.out
 }
 

@@ -77,6 +77,9 @@ type Report struct {
 	TCP       bool          `json:"tcp,omitempty"`       // it reaches the member by TCP
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
 	NAT       *admin.NAT    `json:"nat,omitempty"`
+
+	Readings  Readings                 `json:"readings,omitzero"`
+	ToMembers map[string]time.Duration `json:"to_members,omitempty"` // the round trips from its member to the others
 }
 
 // mostUnanswered is the time for several ECHOs. A device that has left the network still answers each of them.
@@ -98,6 +101,7 @@ func Merge(reports []Report) (all Report) {
 		all.Ahead, all.Missed = all.Ahead || r.Ahead, all.Missed || r.Missed
 		all.FormerRules = all.FormerRules || r.FormerRules
 		all.Arrived, all.Relayed = latest(all.Arrived, r.Arrived), latest(all.Relayed, r.Relayed)
+		all.Readings = all.Readings.plus(r.Readings)
 		all.Quiet = min(all.Quiet, r.Quiet)
 		all.Answered = latest(all.Answered, r.Answered)
 		all.Endpoints = append(all.Endpoints, r.Endpoints...)
@@ -153,8 +157,7 @@ func (o *Observation) Complete(f *Flow, patient bool) bool {
 		return senderDone && sender.Has(HasAddress)
 	}
 	answered := o.Receiver.LinkOnly || receiver.HasAny(Answers) && sender.Has(GetsAnswer) || f.EndsAtGateway && receiver.Has(Forwards)
-	mayChange := patient && (o.Sender.relayed() || o.Receiver.relayed())
-	return answered && (sender & receiver).Has(HasAddress|HearsPeer) && !mayChange
+	return answered && (sender & receiver).Has(HasAddress) && o.CanMeasure(patient)
 }
 
 // Party is what the log has about a device.

@@ -10,6 +10,7 @@
 //	diagnose.go  the checks that need only the log
 //	routes.go    the check of routes and gateways
 //	live.go      the checks that need the devices
+//	meter.go     counts frames that the clients pass on; quality.go makes loss and delay of that
 //
 // The package sends nothing itself: see [World].
 package why
@@ -224,7 +225,7 @@ func (f *Flow) copies(device vl1.Address) (all []vl2.Rule) {
 // rules, and copy no frame that the check needs.
 func (f *Flow) Extend(device vl1.Address, rules []vl2.Rule, ofHops ...vl2.Rule) ([]vl2.Rule, bool) {
 	copies := f.copies(device)
-	all := slices.Concat(f.diversions(device), copies, ofHops)
+	all := slices.Concat(f.sampleRules(device), f.diversions(device), copies, ofHops)
 	for i := range rules {
 		r := &rules[i]
 		all = append(all, *r)

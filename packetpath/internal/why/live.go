@@ -108,10 +108,13 @@ func (d *diagnosis) packets() bool {
 			return d.skip("packets", fmt.Sprintf("%s fell silent during the check, or went to another server", p), "ask again")
 		}
 	}
-	if !d.interfaces() || !d.path() || !d.senderRoute() || !d.answer() {
+	if !d.interfaces() || !d.path() {
 		return false
 	}
-	return d.senderFirewall()
+	if d.out.Path != nil && !d.quality() {
+		return false
+	}
+	return d.senderRoute() && d.answer() && d.senderFirewall()
 }
 
 func (d *diagnosis) tryIt() string {
@@ -161,7 +164,7 @@ func (d *diagnosis) path() bool {
 	}
 	d.out.Path = &admin.WhyPath{Relayed: d.seen.Sender.relayed() || d.seen.Receiver.relayed()}
 	switch {
-	case d.seen.FoundDeadPath:
+	case d.seen.FoundDeadPath && !d.seen.isLossy():
 		const finding = "when the check began, %s sent its frames for %s on a dead path; the packets of the check have restored the path"
 		return d.fail("path", &cause{
 			kind: admin.CausePath, at: d.Sender, finding: fmt.Sprintf(finding, d.Sender, d.receiver),
@@ -363,8 +366,11 @@ func (d *diagnosis) senderFirewall() bool {
 		return d.skip("sender", fmt.Sprintf("%s answers a ping, but its firewall drops a test packet of %s", d.Sender, d.Traffic), hint)
 	}
 	d.pass("sender", "%s routes %s into this network", d.Sender, d.flow.Dest)
-	const unseen = "large packets; a firewall on %s that blocks outgoing connections; whether its programs choose another source " +
+	unseen := "large packets; a firewall on %s that blocks outgoing connections; whether its programs choose another source " +
 		"address than %s or another route, as with a second address or another VPN; whether the devices had old tags before this check"
+	if d.receiver == nil || d.route != nil {
+		unseen = "loss and delay on the way to the destination; " + unseen
+	}
 	d.note("other", admin.CheckNotMade, fmt.Sprintf(unseen, d.Sender, d.flow.Source))
 	return true
 }

@@ -28,6 +28,7 @@ type system struct {
 	unplugged, deaf, firewall bool // deaf: it gets no configuration
 	outside                   bool // it ignores all packets about the network, and still answers ECHOs
 	requests                  int  // pings and SYNs that its stack got
+	passed, losesEvery        int  // frames that it has redirected to another device; one in so many is lost, or none for 0
 }
 
 const (
@@ -73,6 +74,8 @@ func (s *system) handle(p vl1.Packet) bool {
 		s.receive(p.Source(), binary.BigEndian.Uint16(b[8:]), b[frameStart:])
 	case p.Verb() == vl1.VerbExtFrame && len(b) == 9:
 		s.send(append(vl1.AppendOK(s.Packet(vl1.VerbOK), vl1.VerbExtFrame, p.ID()), b[:8]...))
+	case p.Verb() == vl1.VerbExtFrame && b[8]&1 == 0: // without a certificate
+		s.passOn(p)
 	case p.Verb() == vl1.VerbExtFrame:
 		b = b[9+3+24*int(b[11])+vl1.AddressLen+vl1.SignatureLen:] // after the certificate
 		s.receive(p.Source(), binary.BigEndian.Uint16(b[12:]), b[extHeader:])
@@ -88,6 +91,30 @@ func (s *system) handle(p vl1.Packet) bool {
 		return false
 	}
 	return true
+}
+
+// passOn confirms a frame if it asks for that, and redirects it as the rules say.
+func (s *system) passOn(p vl1.Packet) {
+	const asksForOK, redirected = 0x10, 0x0a
+	b := p.Payload()
+	if b[8]&asksForOK != 0 {
+		s.send(append(vl1.AppendOK(s.Packet(vl1.VerbOK), vl1.VerbExtFrame, p.ID()), b[:8]...))
+	}
+	f := vl2.Frame{From: p.Source(), To: s.id.Address, EtherType: binary.BigEndian.Uint16(b[21:])}
+	verdict := vl2.Filter{Inbound: true}.Apply(s.rules, &f)
+	if verdict.Action != vl2.ActionRedirect {
+		return
+	}
+	payload := slices.Concat(b[:8], []byte{redirected}, b[9:])
+	to := s.rules[verdict.Rule].Address
+	if to == s.w.root().Address {
+		s.send(append(s.Packet(vl1.VerbExtFrame), payload...))
+		return
+	}
+	s.passed++
+	if s.losesEvery == 0 || s.passed%s.losesEvery != 0 {
+		s.raw(append(vl1.NewPacket(make([]byte, 0, 1024), rand.Uint64(), to, s.id.Address, vl1.VerbExtFrame), payload...))
+	}
 }
 
 // filter applies the rules, and sends the copies that they ask for.
@@ -218,6 +245,28 @@ func withTwoSystems(t *testing.T, f func(l *lan, laptop, printer *system)) {
 		l.setRules("accept;")
 		time.Sleep(5 * time.Second) // until the log has the members of both
 		f(l, laptop, printer)
+	})
+}
+
+func TestWhyMeasuresThePath(t *testing.T) {
+	withTwoSystems(t, func(l *lan, laptop, printer *system) {
+		third := l.hosts[2]
+		var traffic *admin.RelayTraffic
+		var counting sync.WaitGroup
+		counting.Go(func() { traffic, _ = third.running().API().RelayTraffic(l.ctx, &admin.RelayTrafficQuery{Seconds: 4}) })
+		d := l.why(third, "laptop printer", "", "all is well")
+		if q := d.Path.ThroughServers; q == nil || q.LossPercent != 0 || q.RoundTripMS < 1 || q.RoundTripMS > 100 {
+			l.Errorf("from Amsterdam to Frankfurt: %+v", q)
+		}
+		counting.Wait()
+		isFromLaptop := func(p admin.RelayedPair) bool {
+			return p.FromName == "laptop" && p.ToName == "printer" && p.Member == l.hosts[1].name && p.Packets >= 50
+		}
+		if traffic == nil || len(traffic.Pairs) != 2 || !slices.ContainsFunc(traffic.Pairs, isFromLaptop) {
+			l.Errorf("the relayed traffic is %+v", traffic)
+		}
+		laptop.set(func() { laptop.losesEvery = 5 })
+		l.why(third, "laptop printer", admin.CauseLoss, "20 % loss")
 	})
 }
 
