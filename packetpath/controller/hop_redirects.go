@@ -17,7 +17,7 @@ import (
 //
 //	a question for the MAC of the hop      goes to that gateway, too, so it needs no member
 //	an answer from any other device        is dropped
-//	a packet to another gateway's MAC      goes to the chosen one, so the system of the device need not notice a switch
+//	a packet to a failed gateway's MAC     goes to the chosen one, so the system of the device need not notice a switch
 //
 // The hop has the MAC of a gateway, and no fixed one of its own. A client shows its tags only to a device whose MAC it sends to, so a
 // gateway would judge redirected frames by old tags. And only a gateway that was set up for it takes frames for another MAC.
@@ -122,17 +122,17 @@ func questionRules(b *gateway.Binding) []vl2.Rule {
 	)
 }
 
-// packetRules take the packets of a route away from the gateways that are not chosen. They leave alone what goes to other devices, such
-// as the packets of a route that was added by hand.
+// packetRules take the packets of a route away from the gateways that have failed. A frame does not show whether it was meant for the
+// next hop, or for a route that was added by hand. So one to a working gateway stays as it is, until the system asks for the hop again.
 func (h *hopRules) packetRules(b *gateway.Binding) (rules []vl2.Rule) {
-	action, others := vl2.Rule{Type: vl2.ActionRedirect, Address: b.Gateway}, b.Others
+	action, others := vl2.Rule{Type: vl2.ActionRedirect, Address: b.Gateway}, b.Failed.Addresses()
 	switch {
 	case b.Gateway == 0:
 		action = dropFrame
 	case !b.TakesRedirects:
 		return nil
 	case b.Hop.Is6(): // the apps for Android take the sender of an advertisement for its subject
-		others = append(slices.Clip(others), h.root)
+		others = append(others, h.root)
 	}
 	if len(others) == 0 {
 		return nil
@@ -192,6 +192,7 @@ func digestOfBindings(bindings []gateway.Binding) uint32 {
 	for i := range bindings {
 		b, _ = bindings[i].Hop.AppendBinary(b) // it never fails
 		b = binary.BigEndian.AppendUint64(b, uint64(bindings[i].Gateway))
+		b = append(b, bindings[i].Failed...)
 		if bindings[i].TakesRedirects {
 			b = append(b, 1)
 		}

@@ -45,10 +45,12 @@ func TestRulesOfANextHop(t *testing.T) {
 	u := newExitUser()
 	u.finalize()
 	routes := append(routesOfText(t, "10.1.0.0/16, 10.1.2.0/24, 172.16.0.0/12 via 10.1.0.2"), vl2.Route{Target: admin.Internet, Via: exitHop})
-	bound := gateway.Binding{Target: admin.Internet, Hop: exitHop, Gateway: chosenExit, Others: []vl1.Address{formerExit}}
+	bound := gateway.Binding{Target: admin.Internet, Hop: exitHop, Gateway: chosenExit, Failed: gateway.AddressList("").With(formerExit)}
 	outdated, unbound := bound, bound
 	bound.TakesRedirects = true
-	unbound.Gateway, unbound.Others = 0, []vl1.Address{chosenExit, formerExit}
+	unbound.Gateway, unbound.Failed = 0, bound.Failed.With(chosenExit)
+	allWork := bound
+	allWork.Failed = ""
 	for _, c := range []struct {
 		name    string
 		binding gateway.Binding
@@ -57,6 +59,7 @@ func TestRulesOfANextHop(t *testing.T) {
 	}{
 		{"a packet to the chosen gateway", bound, packetTo(chosenExit, "8.8.8.8"), undecided},
 		{"a packet to the former one", bound, packetTo(formerExit, "8.8.8.8"), vl2.ActionRedirect},
+		{"a packet to another gateway that works", allWork, packetTo(formerExit, "8.8.8.8"), undecided},
 		{"a packet for the former one itself", bound, packetTo(formerExit, "10.1.0.2"), undecided},
 		{"a packet of a narrower route", bound, packetTo(formerExit, "172.17.0.1"), undecided},
 		{"a route that was added by hand", bound, packetTo(bystander, "8.8.8.8"), undecided},

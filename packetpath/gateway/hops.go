@@ -109,8 +109,31 @@ type Binding struct {
 	Gateway vl1.Address // 0: no gateway can be used
 
 	Target         netip.Prefix
-	Others         []vl1.Address // the other gateways to Target
-	TakesRedirects bool          // Gateway is not known to drop the frames that have the MAC of another one
+	Failed         AddressList // the other gateways to Target that cannot take any packet
+	TakesRedirects bool        // Gateway is not known to drop the frames that have the MAC of another one
+}
+
+// AddressList is a list of devices. It is a string so that [Binding] is comparable.
+type AddressList string
+
+// With returns the list with another device at its end.
+func (l AddressList) With(a vl1.Address) AddressList { return AddressList(a.Append([]byte(l))) }
+
+// Addresses returns the devices.
+func (l AddressList) Addresses() (all []vl1.Address) {
+	for b := range slices.Chunk([]byte(l), vl1.AddressLen) {
+		all = append(all, vl1.AddressFrom(b))
+	}
+	return all
+}
+
+// hasFailed reports whether a gateway is out of the network, is down, or forwards nothing. One that only fails the probe of a route may
+// still lead somewhere else.
+func (c *Chooser) hasFailed(n *network.Network, gateway vl1.Address, target netip.Prefix) bool {
+	key := Key{n.ID, gateway}
+	health := c.Health.Get(key)
+	isOut := !c.Networks.DeviceOrEmpty(n.ID, gateway).Authorized
+	return isOut || health.State == Down || health.Failing.Has(CheckTTL, ttlCheck(key, target).Target)
 }
 
 // Bindings returns the gateways behind the next hops of a device.
@@ -127,7 +150,11 @@ func (c *Chooser) Bindings(n *network.Entry, d *network.Device) (all []Binding) 
 		if !isBound {
 			continue
 		}
-		binding.Others = slices.DeleteFunc(GatewaysTo(n.Network, hop.Target), func(a vl1.Address) bool { return a == binding.Gateway })
+		for _, a := range GatewaysTo(n.Network, hop.Target) {
+			if a != binding.Gateway && c.hasFailed(n.Network, a, hop.Target) {
+				binding.Failed = binding.Failed.With(a)
+			}
+		}
 		binding.TakesRedirects = allowsRedirects && !c.Health.Get(Key{n.ID, binding.Gateway}).Failing.Has(CheckRedirect, hop.Target)
 		for _, ip := range hop.Addresses() {
 			binding.Hop = ip
