@@ -15,7 +15,7 @@ import (
 // uses only what the lowest level among its members allows. It grows by one with each release that adds such kinds, or that
 // writes the state in a form that older software cannot read. Level 2 added snapshots of version 4, level 3 virtual networks,
 // level 4 requests that take effect once and whole, level 5 records. docs/internals/rolling-upgrades.md lists them all.
-const FeatureLevel = 7
+const FeatureLevel = 8
 
 // version is set by make with -ldflags "-X github.com/rootd/rootd/fsm/build.version=1.2.3". It is never
 // assigned in code.

@@ -100,6 +100,8 @@ const (
 	_            // the number of AuthorizedBy, which only the log sets
 	DeviceNote
 	DeviceWatch
+	_ // the number of Ended, which only the log sets
+	DeviceShared
 )
 
 // firstInstruction is the number of the first field that appears only in changes. Such fields let the state machine make the decisions
@@ -300,6 +302,10 @@ var deviceFields = []field[Device]{
 		shownAs("watch", func(d *Device) string { return watchTimeText(d.WatchSeconds) }),
 	},
 	{0, EndedLevel, (*wire).ended, hiddenDeviceField},
+	{
+		DeviceShared, SharedLevel, func(w *wire, d *Device) { list(w, &d.Shared, (*wire).ip) },
+		shownAs("shared addresses", func(d *Device) string { return ipsText(d.Shared) }),
+	},
 }
 
 var deviceChangeFields = changeTable(deviceFields, func(c *DeviceChange) *Device { return &c.To }, []field[DeviceChange]{

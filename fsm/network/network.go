@@ -308,6 +308,8 @@ type Device struct {
 
 	Note         string // for operators
 	WatchSeconds uint32 // it is reported when it has been offline for so long; 0: see [Network.WatchOf]
+
+	Shared []netip.Addr // that it may hold in turns with other devices: see shared.go
 }
 
 // maxDeviceAddresses leaves room for the two that are computed.

@@ -149,8 +149,14 @@ func (w *Writer) addedLater(n *Network, old *Device, from *Set) *Device {
 	next := *old
 	next.Addresses = nil
 	for _, ip := range old.Addresses {
-		if _, taken := from.Holder(n.ID, ip); !taken {
+		if _, taken := from.Holder(n.ID, ip); !taken && !from.isShared(n.ID, ip) {
 			next.Addresses = append(next.Addresses, ip)
+		}
+	}
+	next.Shared = nil
+	for _, ip := range old.Shared {
+		if _, taken := from.Holder(n.ID, ip); !taken {
+			next.Shared = append(next.Shared, ip)
 		}
 	}
 	if old.Authorized && (!n.Public || old.Edited) {

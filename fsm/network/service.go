@@ -230,6 +230,9 @@ func (w *Writer) checkAddresses(n *Network, before *Entry) error {
 			if h, taken := w.s.Holder(n.ID, ip); taken && h != cluster { // the cluster has it if a hop has just given it up
 				return fmt.Errorf("%w address %s of service %s: device %s has it", ErrInvalid, ip, s.Name, h)
 			}
+			if w.s.isShared(n.ID, ip) {
+				return fmt.Errorf("%w address %s of service %s: devices share it", ErrInvalid, ip, s.Name)
+			}
 			if n.Reaches(ip) {
 				continue
 			}
@@ -260,6 +263,7 @@ func (s *Set) FreeAddresses(n *Network, root vl1.Address) (ips []netip.Addr) {
 	}
 	free := func(ip netip.Addr) bool {
 		_, taken := s.Holder(n.ID, ip)
+		taken = taken || s.isShared(n.ID, ip)
 		return !taken && !n.mentions(ip)
 	}
 	if n.SixPlane { // the root owns a whole /80

@@ -19,6 +19,7 @@ type Set struct {
 	networks ordered.Tree[*Entry]
 	devices  ordered.Tree[deviceItem]
 	holders  ordered.Tree[holderItem]
+	sharers  ordered.Tree[holderItem]
 	changes  ordered.Tree[orderItem] // devices by the index of their last change
 	waiting  ordered.Tree[orderItem] // pending devices of each network, by Seen
 	admitted ordered.Tree[admission] // devices that are authorized anywhere
@@ -250,6 +251,9 @@ func (s *Set) ChangedDevices(index uint64) iter.Seq[*Device] {
 // Holder returns the device of a network that has an IP address; 0: a service or a [Hop] has it.
 func (s *Set) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) {
 	item, ok := s.get().holders.Get(holderItem{network: id, ip: ip.As16()})
+	if item.device == several { // see [Set.Sharers]
+		return 0, false
+	}
 	return item.device, ok
 }
 

@@ -47,6 +47,7 @@ func NewWriter(from *Set) *Writer {
 		s.networks, s.devices, s.holders = ordered.Fork(s.networks), ordered.Fork(s.devices), ordered.Fork(s.holders)
 		s.changes, s.waiting, s.admitted = ordered.Fork(s.changes), ordered.Fork(s.waiting), ordered.Fork(s.admitted)
 		s.named, s.classes, s.classed = ordered.Fork(s.named), ordered.Fork(s.classes), ordered.Fork(s.classed)
+		s.sharers = ordered.Fork(s.sharers)
 		s.revocations = slices.Clip(s.revocations) // append would write to the room behind the slice
 		return &Writer{s: s}
 	}
@@ -55,6 +56,7 @@ func NewWriter(from *Set) *Writer {
 		networks:   ordered.New(degree, byNetwork), devices: ordered.New(degree, byDevice), holders: ordered.New(degree, byIP),
 		changes: ordered.New(degree, byOrder), waiting: ordered.New(degree, byOrder), admitted: ordered.New(degree, byAddress),
 		named: ordered.New(degree, byName), classes: ordered.New(degree, byClass), classed: ordered.New(degree, byMember),
+		sharers: ordered.New(degree, byIPAndDevice),
 	}}
 }
 
@@ -64,6 +66,7 @@ func (s *Set) clone() Set {
 	c.networks, c.devices, c.holders = ordered.Clone(s.networks), ordered.Clone(s.devices), ordered.Clone(s.holders)
 	c.changes, c.waiting, c.admitted = ordered.Clone(s.changes), ordered.Clone(s.waiting), ordered.Clone(s.admitted)
 	c.named, c.classes, c.classed = ordered.Clone(s.named), ordered.Clone(s.classes), ordered.Clone(s.classed)
+	c.sharers = ordered.Clone(s.sharers)
 	return c
 }
 
@@ -194,6 +197,7 @@ func (w *Writer) link(d *Device) {
 	for _, ip := range d.Addresses {
 		w.s.holders.ReplaceOrInsert(holderItem{d.Network, ip.As16(), d.Address})
 	}
+	w.linkShared(d)
 	w.s.changes.ReplaceOrInsert(orderItem{order: d.Changed, in: d.Network, device: d.Address})
 	if d.Pending() {
 		w.s.waits.add(h)
@@ -207,6 +211,7 @@ func (w *Writer) unlink(d *Device) {
 	for _, ip := range d.Addresses {
 		w.free(d.Network, ip, d.Address)
 	}
+	w.unlinkShared(d)
 	w.s.changes.Delete(orderItem{order: d.Changed, in: d.Network, device: d.Address})
 	if d.Pending() {
 		w.s.waits.remove(h)
@@ -392,5 +397,5 @@ func (w *Writer) checkUnused(d *Device) error {
 			return fmt.Errorf("%w address %s: named twice", ErrInvalid, ip)
 		}
 	}
-	return nil
+	return w.checkShared(d)
 }

@@ -89,6 +89,9 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}
 	addresses = append(slices.Clip(addresses), to.hops.owned...)
+	for _, ip := range d.Shared {
+		addresses = append(addresses, hostPrefix(ip))
+	}
 	for id := uint32(1); len(addresses) > 0 && id <= vl2.MaxOwnerships; id++ {
 		ips := owned(addresses[:min(len(addresses), vl2.MaxThings)])
 		addresses = addresses[len(ips):]

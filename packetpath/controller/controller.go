@@ -22,6 +22,7 @@
 //	gateways.go      connects package gateway; lans.go finds the devices that are in the LAN of a gateway
 //	clock.go         the time in certificates, the same at all members
 //	devices.go       a device that asks this member; device_table.go holds them, presence.go collects those of all members
+//	announced.go     finds the addresses that were set on devices
 //	clones.go        finds two machines with one identity
 //	unconfigured.go  finds devices that their configuration does not reach
 //	rollcall.go      finds and renews devices that do not ask: after a start, or in low-bandwidth mode

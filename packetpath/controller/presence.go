@@ -42,6 +42,9 @@ func (p *presence) handleCalls(calls *cluster.Calls) {
 			return p.seenHere(question, format)
 		})
 	}
+	callSubscriptions.Handle(calls, func(_ context.Context, _ pki.Peer, q subscriptionsRequest) ([]packetpath.Subscription, error) {
+		return p.subscriptionsHere(q), nil
+	})
 	callRuns.Handle(calls, func(ctx context.Context, _ pki.Peer, a vl1.Address) (string, error) { return p.runsHere(ctx, a), nil })
 }
 

@@ -140,12 +140,42 @@ func (in *inquiry) Holder(ip netip.Addr) *why.Party {
 	id, nets := in.entry.ID, in.state.Networks
 	a, ok := nets.Holder(id, ip)
 	if !ok {
-		a, ok = id.AddressOf(ip)
+		a, ok = id.OwnerOf(ip)
 	}
-	if _, listed := nets.Device(id, a); !ok || !listed {
+	if !ok {
+		return in.announcerOf(ip)
+	}
+	if _, listed := nets.Device(id, a); !listed {
 		return nil
 	}
 	return in.party(a)
+}
+
+// announcerOf returns the device that has last announced an address which the network has not assigned, or nil. For a shared address, it
+// chooses among the holders.
+func (in *inquiry) announcerOf(ip netip.Addr) *why.Party {
+	id, nets := in.entry.ID, in.state.Networks
+	if !in.entry.Reaches(ip) {
+		return nil
+	}
+	holders, group := nets.Sharers(id, ip), resolutionGroup(id, ip)
+	var candidates []vl1.Address
+	for _, s := range in.presence.subscriptions(in.ctx, subscriptionsRequest{Network: id, Group: &group}) {
+		// The group of an IPv6 address has only its last three bytes.
+		if slices.Contains(holders, s.Peer) || (len(holders) == 0 && ip.Is4()) {
+			candidates = append(candidates, s.Peer)
+		}
+	}
+	for _, a := range append(candidates, holders...) {
+		if nets.DeviceOrEmpty(id, a).Authorized {
+			p := in.party(a)
+			if len(holders) == 0 {
+				p.Unrecorded = ip
+			}
+			return p
+		}
+	}
+	return nil
 }
 
 func (in *inquiry) party(a vl1.Address) *why.Party {

@@ -165,6 +165,13 @@ func deviceWithWholeLists(d *network.Device, change *admin.DeviceChange) admin.D
 		c.Addresses = edited(c.Addresses, add.Addresses, remove.Addresses, equal)
 		c.Mark(&c.Addresses)
 	}
+	if len(add.SharedAddresses)+len(remove.SharedAddresses) > 0 {
+		if !slices.Contains(c.Set, "shared_addresses") {
+			c.SharedAddresses = d.Shared
+		}
+		c.SharedAddresses = edited(c.SharedAddresses, add.SharedAddresses, remove.SharedAddresses, equal)
+		c.Mark(&c.SharedAddresses)
+	}
 	if len(add.Tags)+len(remove.Tags) > 0 {
 		c.Tags = edited(c.Tags, add.Tags, slices.Concat(add.Tags, remove.Tags), sameTag)
 		c.Mark(&c.Tags)

@@ -32,6 +32,9 @@ var plainDeviceSettings = []deviceSetting{
 	copied(network.DeviceCapabilities, func(a deviceInAPI, d deviceInLog) (*[]uint32, *[]uint32) { return &a.Capabilities, &d.Capabilities }),
 	copied(network.DeviceNote, func(a deviceInAPI, d deviceInLog) (*string, *string) { return &a.Note, &d.Note }),
 	copied(network.DeviceWatch, func(a deviceInAPI, d deviceInLog) (*uint32, *uint32) { return &a.WatchSeconds, &d.WatchSeconds }),
+	copied(network.DeviceShared, func(a deviceInAPI, d deviceInLog) (*[]netip.Addr, *[]netip.Addr) {
+		return &a.SharedAddresses, &d.Shared
+	}),
 }
 
 func copied[T any](field network.Fields, both func(deviceInAPI, deviceInLog) (*T, *T)) deviceSetting {
@@ -75,10 +78,13 @@ func describeDeviceSettings(d *network.Device) admin.DeviceSettings {
 	return a
 }
 
-// omitUnusedFields removes an empty note and an empty watch from a change while the cluster's feature level has neither. Forms and files
+// omitUnusedFields removes empty fields from a change while the cluster's feature level lacks them. Forms and files
 // send all settings, and must work during an upgrade.
 func omitUnusedFields(state *fsm.State, c *network.DeviceChange) {
 	if state.Feature() < network.InventoryLevel && c.To.Note == "" && c.To.WatchSeconds == 0 {
 		c.Set &^= network.DeviceNote | network.DeviceWatch
+	}
+	if state.Feature() < network.SharedLevel && len(c.To.Shared) == 0 {
+		c.Set &^= network.DeviceShared
 	}
 }

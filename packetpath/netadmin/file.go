@@ -67,6 +67,7 @@ func (svc *Service) ApplyNetwork(ctx context.Context, q *admin.NetworkFile) (*ad
 				p.answer.Plan += "-" + planOf(p.answer.Effects) // the same differences can let other devices gain
 			}
 			p.answer.Effects = append(p.answer.Effects, svc.newOldClients(ctx, state.Networks, p.after.Networks, p.id)...)
+			p.answer.Effects = append(p.answer.Effects, svc.cutOffByFirstPolicy(ctx, state.Networks, p.after.Networks, p.id)...)
 		}
 		attempt := admin.AttemptOf(ctx)
 		repeated := attempt != nil && attempt.Repeated // the first attempt has made the differences

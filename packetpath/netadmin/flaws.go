@@ -225,7 +225,12 @@ func gatewayFlaw(set *network.Set, n *network.Entry, via netip.Addr) string {
 func vacancy(set *network.Set, n *network.Entry, ip netip.Addr) string {
 	holder, held := set.Holder(n.ID, ip)
 	d, isDevice := set.Device(n.ID, holder)
-	switch {
+	isIn := func(a vl1.Address) bool { return set.DeviceOrEmpty(n.ID, a).Authorized }
+	switch sharers := set.Sharers(n.ID, ip); {
+	case slices.ContainsFunc(sharers, isIn):
+		return ""
+	case len(sharers) > 0:
+		return fmt.Sprintf("none of the devices that share %s is authorized", ip)
 	case held && isDevice && !d.Authorized:
 		return fmt.Sprintf("%s belongs to %s, which is not authorized", ip, d.Label())
 	case held:

@@ -75,7 +75,7 @@ func (svc *Service) PreviewChange(ctx context.Context, p *admin.Proposal) (*admi
 	if p.Change != nil || p.Devices != nil {
 		preview.Plan = planOf(effects)
 	}
-	preview.Effects = orEmpty(o.reviewed(effects))
+	preview.Effects = orEmpty(append(o.reviewed(effects), svc.cutOffByFirstPolicy(ctx, o.before.Networks, o.after.Networks, o.id)...))
 	preview.Before, _ = svc.networkIn(o.before, o.id) // nil for a new network
 	preview.After, _ = svc.networkIn(o.after, o.id)   // nil for a deleted one
 	if p.Devices != nil {

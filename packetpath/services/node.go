@@ -358,7 +358,7 @@ func assignee(set *network.Set, n *network.Network, ip netip.Addr) (vl1.Address,
 	if a, ok := set.Holder(n.ID, ip); ok || !n.RFC4193 && !n.SixPlane {
 		return a, ok
 	}
-	return n.ID.AddressOf(ip)
+	return n.ID.OwnerOf(ip)
 }
 
 // gatewayTo returns the device through which the routes of a network lead to an IP address.

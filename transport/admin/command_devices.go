@@ -40,11 +40,13 @@ type NamedItems struct {
 	Addresses    []netip.Addr `json:"addresses,omitempty" limit:"30"`
 	Tags         []string     `json:"tags,omitempty" limit:"128"` // such as "role=server" or "server"
 	Capabilities []string     `json:"capabilities,omitempty" limit:"128"`
+
+	SharedAddresses []netip.Addr `json:"shared_addresses,omitempty" limit:"8"` // only to add or remove
 }
 
 // IsEmpty reports whether there is no item.
 func (items *NamedItems) IsEmpty() bool {
-	return len(items.Addresses)+len(items.Tags)+len(items.Capabilities) == 0
+	return len(items.Addresses)+len(items.Tags)+len(items.Capabilities)+len(items.SharedAddresses) == 0
 }
 
 const whatNamedItems = "read tags and capabilities"
@@ -62,7 +64,7 @@ func (items *NamedItems) parse(n *Network) (*DeviceItems, error) {
 		const hint = "rootctl network policy show prints the names"
 		return nil, &Error{Status: http.StatusBadRequest, What: whatNamedItems, Why: err.Error(), Hint: hint}
 	}
-	return &DeviceItems{Addresses: items.Addresses, Tags: tags, Capabilities: capabilities}, nil
+	return &DeviceItems{Addresses: items.Addresses, Tags: tags, Capabilities: capabilities, SharedAddresses: items.SharedAddresses}, nil
 }
 
 // change returns what each device gets.

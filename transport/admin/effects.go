@@ -95,6 +95,8 @@ type DeviceItems struct {
 	Addresses    []netip.Addr `json:"addresses,omitempty" limit:"30"`
 	Tags         []DeviceTag  `json:"tags,omitempty" limit:"128"` // adding a tag replaces its value; removing one ignores the value
 	Capabilities []uint32     `json:"capabilities,omitempty" limit:"128"`
+
+	SharedAddresses []netip.Addr `json:"shared_addresses,omitempty" limit:"8"`
 }
 
 // A preview has its own route, because an older rootd would ignore a field "dry_run" and make the change.

@@ -222,6 +222,8 @@ type DeviceSettings struct {
 	Note string `json:"note,omitempty" limit:"500"` // for operators; it needs feature level 6
 	// WatchSeconds reports the device when it has been offline for so long: 180 or more. 0: only its tags count. It needs feature level 6.
 	WatchSeconds uint32 `json:"watch_seconds,omitempty"`
+	// SharedAddresses move between devices, as with keepalived. The network sets them on no interface. They need feature level 8.
+	SharedAddresses []netip.Addr `json:"shared_addresses,omitempty" limit:"8"`
 }
 
 // DeviceTag is the value of a tag.

@@ -217,6 +217,7 @@ func (d *Device) behindAnyGateway() bool { return d.Routed && d.Address&routedPr
 // Subject returns what the words of a policy can say about a device, also one from [Network.ServiceDevice].
 func (n *Network) Subject(d *Device) *policy.Device {
 	s := &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Groups: d.Groups, Owner: d.Owner}
+	s.Addresses = append(slices.Clip(s.Addresses), d.SharedAddresses...)
 	for _, t := range d.Tags {
 		s.Tags = append(s.Tags, vl2.Tag(t))
 	}

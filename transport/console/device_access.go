@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -126,12 +127,14 @@ func saveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	c.Mark(&c.Name, &c.Bridge, &c.NoAutoAssign, &c.Addresses, &c.Tags, &c.Capabilities)
 	c.Name, c.Note = strings.TrimSpace(f.Get("name")), strings.TrimSpace(f.Get("note"))
 	c.Authorized, c.Bridge, c.NoAutoAssign = f.Has("authorized"), f.Has("bridge"), !f.Has("auto")
-	var addressesErr, tagsErr, capabilitiesErr, watchErr error
+	var addressesErr, tagsErr, sharedErr, capabilitiesErr, watchErr error
 	c.Addresses, addressesErr = admin.ReadAll(admin.SplitWords(f.Get("addresses")), admin.ParseIP)
+	c.SharedAddresses, sharedErr = admin.ReadAll(admin.SplitWords(f.Get("shared")), admin.ParseIP)
 	c.Tags, tagsErr = readTagForm(n, f)
 	c.Capabilities, capabilitiesErr = admin.ReadAll(admin.SplitWords(f.Get("capabilities")), n.ParseCapability)
 	c.WatchSeconds, watchErr = readSeconds(f, "watch")
-	if err := errors.Join(inField("addresses", addressesErr), tagsErr, inField("capabilities", capabilitiesErr), watchErr); err != nil {
+	addressesErr = errors.Join(inField("addresses", addressesErr), inField("shared", sharedErr))
+	if err := errors.Join(addressesErr, tagsErr, inField("capabilities", capabilitiesErr), watchErr); err != nil {
 		return "", badInput(err)
 	}
 	if c.Authorized != d.Authorized { // naming a device that is out does not revoke it again
@@ -139,6 +142,9 @@ func saveDevice(q *request, n *admin.Network, d *admin.Device) (string, error) {
 	}
 	if f.Has("owner") && c.Owner != d.Owner {
 		c.Mark(&c.Owner)
+	}
+	if f.Has("shared") && !slices.Equal(c.SharedAddresses, d.SharedAddresses) {
+		c.Mark(&c.SharedAddresses)
 	}
 	if f.Has("note") && c.Note != d.Note {
 		c.Mark(&c.Note)

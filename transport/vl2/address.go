@@ -105,3 +105,9 @@ func (n NetworkID) AddressOf(ip netip.Addr) (device vl1.Address, ok bool) {
 	}
 	return 0, false
 }
+
+// OwnerOf is [NetworkID.AddressOf], and also takes the other addresses in the /80 that 6PLANE gives a device.
+func (n NetworkID) OwnerOf(ip netip.Addr) (device vl1.Address, ok bool) {
+	device, ok = n.AddressOf(ip)
+	return device, ok || n.SixPlane(0).Contains(ip)
+}

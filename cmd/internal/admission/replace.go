@@ -166,13 +166,16 @@ func replace(tx *records.Tx, v *records.Invitation, d *network.Device, who Appli
 	old, _ := tx.State.Networks.Device(v.Network, v.Replaces)
 
 	// The old device keeps its owner and its tags, which limit it if an operator authorizes it again.
-	const freed = network.DeviceName | network.DeviceAddresses | network.DeviceNote | network.DeviceWatch | network.DeviceRevision
+	freed := network.DeviceName | network.DeviceAddresses | network.DeviceNote | network.DeviceWatch | network.DeviceRevision
+	if len(old.Shared) > 0 { // the field needs feature level 8
+		freed |= network.DeviceShared
+	}
 	out := network.Device{Network: old.Network, Address: old.Address, Revision: old.Revision, Name: formerName(old)}
 	out.Note = fmt.Sprintf("replaced by %s at %s", d.Address, now.Format(TimeFormat))
 
 	in := *d.WithGrants(inheritedGrants(tx, old, v, now.UnixMilli()))
 	in.Name, in.Owner, in.Account, in.Note = old.Name, old.Owner, old.Account, cmp.Or(old.Note, v.Note)
-	in.Addresses, in.NoAutoAssign, in.WatchSeconds = old.Addresses, old.NoAutoAssign, old.WatchSeconds
+	in.Addresses, in.Shared, in.NoAutoAssign, in.WatchSeconds = old.Addresses, old.Shared, old.NoAutoAssign, old.WatchSeconds
 	if in.Name == "" {
 		terms := &netadmin.Admission{Name: CleanName(who.Name)}
 		in.Name, _ = terms.FreeName(tx.State.Networks, n.Network)

@@ -31,7 +31,8 @@ func newDeviceShow(e *env) *cobra.Command {
 			return e.print(shown, nil, func() {
 				e.fields("address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
 					"DNS name", d.DNSNameText(), "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
-					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note)
+					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note,
+					"shared", joined(d.SharedAddresses, " "))
 				if len(shown.Reasons) == 0 {
 					return
 				}

@@ -139,10 +139,11 @@ func dropsAny[T comparable](old, next []T) bool {
 	return slices.ContainsFunc(old, func(v T) bool { return !slices.Contains(next, v) })
 }
 
-type deviceItemOptions struct{ addresses, tags, capabilities addOrRemove }
+type deviceItemOptions struct{ addresses, shared, tags, capabilities addOrRemove }
 
 func (o *deviceItemOptions) flags(f *pflag.FlagSet) {
 	o.addresses.flags(f, "address", "add an IP address", "remove an IP address")
+	o.shared.flags(f, "shared-address", "let it hold an address that moves between devices, as with keepalived", "remove a shared address")
 	o.tags.flags(f, "tag", "set the tag NAME=VALUE, and keep the other tags", "remove the device's own value of the tag NAME")
 	o.capabilities.flags(f, "capability", "add a capability", "remove a capability")
 }
@@ -160,6 +161,7 @@ func (o *deviceItemOptions) apply(c *admin.DevicesCommand) error {
 	})
 	return cmp.Or(errAdd, errRemove,
 		readBoth(&o.addresses, &c.Add.Addresses, &c.Remove.Addresses, admin.SplitWords, admin.ParseIP),
+		readBoth(&o.shared, &c.Add.SharedAddresses, &c.Remove.SharedAddresses, admin.SplitWords, admin.ParseIP),
 		readBoth(&o.capabilities, &c.Add.Capabilities, &c.Remove.Capabilities, admin.SplitWords, asTyped),
 	)
 }

@@ -224,6 +224,9 @@ func newDeviceSet(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if len(change.Add.SharedAddresses) > 0 && len(result.Devices[0].SharedAddresses) == 0 {
+				return &userError{what: "this rootd is too old for shared addresses, and has ignored them", hint: "upgrade it first"}
+			}
 			return e.printDevices(result.Devices, func(d *admin.Device) string { return "has " + describeDevice(result.Before, d) })
 		},
 	}
@@ -268,6 +271,9 @@ func describeDevice(n *admin.Network, d *admin.Device) string {
 	parts := []string{orNone(ipsOf(d))}
 	if !d.Authorized && len(d.Addresses) > 0 {
 		parts[0] = joined(d.Addresses, " ") + " once it is authorized"
+	}
+	for _, ip := range d.SharedAddresses {
+		parts = append(parts, "shared address "+ip.String())
 	}
 	for _, t := range d.Tags {
 		parts = append(parts, "tag "+n.TagText(t))

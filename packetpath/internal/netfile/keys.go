@@ -127,6 +127,7 @@ var deviceKeys = []key[device]{
 	flag(KeyAuthorized, func(d inDevice) *bool { return &d.Authorized }).always().kept(),
 	flag(keyPrepared, func(d inDevice) *bool { return &d.Prepared }).kept(),
 	list(KeyAddresses, func(d inDevice) *[]netip.Addr { return &d.Addresses }, admin.SplitWords, admin.ParseIP).always().kept(),
+	list("shared_addresses", func(d inDevice) *[]netip.Addr { return &d.SharedAddresses }, admin.SplitWords, admin.ParseIP),
 	flag("no_auto_assign", func(d inDevice) *bool { return &d.NoAutoAssign }),
 	flag("bridge", func(d inDevice) *bool { return &d.Bridge }),
 	words(KeyTags, admin.SplitTags,

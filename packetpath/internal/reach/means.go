@@ -2,6 +2,7 @@ package reach
 
 import (
 	"runtime"
+	"slices"
 	"sync"
 	"weak"
 
@@ -29,7 +30,8 @@ func Word(n *network.Network, word string) (policy.Word, error) {
 
 // Device returns what words can say about a device.
 func Device(d *network.Device) *policy.Device {
-	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: d.Addresses, Tags: d.Tags, Groups: d.Groups(), Owner: d.Owner}
+	addresses := append(slices.Clip(d.Addresses), d.Shared...)
+	return &policy.Device{Address: d.Address, Name: d.Name, Addresses: addresses, Tags: d.Tags, Groups: d.Groups(), Owner: d.Owner}
 }
 
 // IsGateway reports whether a route leads through a device.

@@ -75,6 +75,9 @@ func (s *selection) singleOut(changed []*network.Device, forTests bool) bool {
 		if holder, isHeld := s.set.Holder(s.n.ID, r.Via); isHeld && r.Via.IsValid() {
 			s.addAddress(holder)
 		}
+		for _, a := range s.set.Sharers(s.n.ID, r.Via) {
+			s.addAddress(a)
+		}
 	}
 	acl, _ := Policy(s.n.Network) // one with a mistake has no words
 	if acl == nil {

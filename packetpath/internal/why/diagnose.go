@@ -172,6 +172,11 @@ func (d *diagnosis) keptOut(p *Party) *cause {
 	case !p.Authorized:
 		c.finding = fmt.Sprintf("%s is not authorized: it was blocked", p)
 		c.hint = "if that was a mistake, authorize it; it does not get the tags and the end of its invitation or sign-in back"
+	case p.Unrecorded.IsValid() && d.Network.Policy != "":
+		c.kind = admin.CauseNoAddress
+		c.finding = fmt.Sprintf("%s uses the address %s, which the network has not given it, so the policy drops its packets", p, p.Unrecorded)
+		c.hint = "record the address at each device that may hold it"
+		c.command = d.command("device set NETWORK %s --add-shared-address %s", p.Address, p.Unrecorded)
 	case len(p.CloneSources) > 0:
 		c.kind, c.finding = admin.CauseCloned, fmt.Sprintf("two machines use the identity of %s, so neither is reached reliably", p)
 		c.hint, c.command = admin.CloneHint, ""

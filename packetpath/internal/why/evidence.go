@@ -163,9 +163,11 @@ func (o *Observation) Complete(f *Flow, patient bool) bool {
 // Party is what the log has about a device.
 type Party struct {
 	admin.Device
-	Unlisted   bool   // the network has no record of it
-	Stranger   bool   // it has never contacted the root
-	Refused    bool   // the access rules of the root keep it out
+	Unlisted bool // the network has no record of it
+	Stranger bool // it has never contacted the root
+	Refused  bool // the access rules of the root keep it out
+	// Unrecorded is the address by which it was found, if it only announces that.
+	Unrecorded netip.Addr
 	DownMember string // the member that served it last, if that is down
 }
 

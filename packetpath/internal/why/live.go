@@ -135,14 +135,20 @@ func (d *diagnosis) setting(target netip.Prefix) string {
 
 func (d *diagnosis) interfaces() bool {
 	for i, p := range d.parties() {
-		if ip := [2]netip.Addr{d.flow.Source, d.flow.Hop}[i]; !d.reportOf(p).Seen.Has(HasAddress) {
-			return d.fail("interface", d.aboutGateway(&cause{
-				kind: admin.CauseNoAddress, at: p,
-				finding: fmt.Sprintf("%s has its configuration, but its system does not answer for %s", p, ip),
-				hint:    "on the device, allow ZeroTier to set the address, and check that its interface is up",
-				command: d.setting(netip.PrefixFrom(ip, ip.BitLen())),
-			}))
+		if d.reportOf(p).Seen.Has(HasAddress) {
+			continue
 		}
+		ip := [2]netip.Addr{d.flow.Source, d.flow.Hop}[i]
+		c := &cause{
+			kind: admin.CauseNoAddress, at: p,
+			finding: fmt.Sprintf("%s has its configuration, but its system does not answer for %s", p, ip),
+			hint:    "on the device, allow ZeroTier to set the address, and check that its interface is up",
+			command: d.setting(netip.PrefixFrom(ip, ip.BitLen())),
+		}
+		if ip == p.Unrecorded || slices.Contains(p.SharedAddresses, ip) {
+			c.hint, c.command = "ZeroTier does not set this address; check the program that does, such as keepalived, on each holder", ""
+		}
+		return d.fail("interface", d.aboutGateway(c))
 	}
 	return true
 }
@@ -270,7 +276,7 @@ func (d *diagnosis) answer() bool {
 		})
 	case !seen.HasAny(Answers) && d.Protocol == UDP && (d.route == nil || seen.Has(Forwards)):
 		return d.skip("answer", fmt.Sprintf("%s does not answer a test datagram, which an open UDP port need not do", d.out.To), d.tryIt())
-	case d.route != nil:
+	case d.flow.routed():
 		return d.fail("answer", d.behindGateway(seen))
 	}
 	verb := "drops"

@@ -67,11 +67,14 @@ func (d *diagnosis) routes() bool {
 		return d.gateway(r)
 	case d.receiver != nil:
 		d.flow.Receiver = d.receiver.Address
+		if own := d.Network.ID.SixPlane(d.receiver.Address); d.Network.Assign.SixPlane && own.Contains(d.flow.Dest) {
+			d.flow.Hop = own.Addr() // the device routes the rest of its /80
+		}
 	case d.Service == nil:
 		return d.fail("route", &cause{
 			kind:    admin.CauseNoAddress,
 			finding: fmt.Sprintf("%s is in the subnet %s, but no device or service has it", d.flow.Dest, r.Target),
-			hint:    "check the address; if a device has it by hand, enter it there; hosts behind a bridge cannot be checked",
+			hint:    "check the address; if devices have it by hand, enter it there with --add-address or --add-shared-address; hosts behind a bridge cannot be checked",
 		})
 	}
 	return d.pass("route", "%s, without a gateway", r.Target)
@@ -117,7 +120,7 @@ func (d *diagnosis) gateway(r *Route) bool {
 	if gateway == nil {
 		return d.fail("route", &cause{
 			kind: admin.CauseGateway, finding: fmt.Sprintf("the route to %s leads to %s, but no device has that address", r.Target, r.Via),
-			hint: "correct the route, or give its gateway this address",
+			hint: "correct the route, or give its gateway this address; for a floating one, use --add-shared-address",
 		})
 	}
 	d.receiver, d.route, d.flow.Hop, d.flow.Receiver = gateway, r, r.Via, gateway.Address

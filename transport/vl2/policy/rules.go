@@ -135,6 +135,10 @@ func (n *Network) ipv6AddressesOf(d *Device) []netip.Addr {
 
 // outbound lets a device send from its own addresses.
 func (p *program) outbound(d *Device, isGateway bool) {
+	// A certificate names only single addresses. The receiver takes all of 6PLANE for owned, so only the sender needs this rule.
+	if own := p.network.rangeOf(d); own.IsValid() {
+		p.add(list(sender.in(own), outbound, accept))
+	}
 	// Clients take every solicitation for authentic, so only the sender can compare its source with the addresses that it has.
 	if own := p.network.ipv6AddressesOf(d); p.hasIPv6 && !d.Root && len(own) <= mostOwnAddresses {
 		foreign := list(outbound, isSolicitation, not(sender.in(linkLocalIPv6)), not(sender.in(netip.MustParsePrefix("::/128"))))

@@ -29,6 +29,7 @@ type Network struct {
 	ServiceTags []vl2.Tag
 
 	computed []func(vl1.Address) netip.Prefix // return the IPv6 addresses that follow from the address of a device
+	sixPlane func(vl1.Address) netip.Prefix   // nil: the network assigns no such addresses
 }
 
 // AddRoute adds a route with the IP address of its gateway, or a subnet if it has none.
@@ -50,7 +51,16 @@ func (n *Network) AddComputed(id vl2.NetworkID, rfc4193, sixPlane bool) {
 	if sixPlane {
 		n.Subnets = append(n.Subnets, id.SixPlane(0).Masked())
 		n.addComputed(id.SixPlane, 5)
+		n.sixPlane = id.SixPlane
 	}
+}
+
+// rangeOf returns the /80 that 6PLANE gives a device for its containers, or the zero value.
+func (n *Network) rangeOf(d *Device) netip.Prefix {
+	if n.sixPlane == nil || d.Root {
+		return netip.Prefix{}
+	}
+	return netip.PrefixFrom(n.sixPlane(d.Address).Addr(), 80).Masked()
 }
 
 // addComputed adds one kind of computed address, which has the address of its device from a byte on.
