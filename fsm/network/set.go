@@ -251,7 +251,7 @@ func (s *Set) ChangedDevices(index uint64) iter.Seq[*Device] {
 // Holder returns the device of a network that has an IP address; 0: a service or a [Hop] has it.
 func (s *Set) Holder(id vl2.NetworkID, ip netip.Addr) (vl1.Address, bool) {
 	item, ok := s.get().holders.Get(holderItem{network: id, ip: ip.As16()})
-	if item.device == several { // see [Set.Sharers]
+	if item.device == severalHolders { // see [Set.Sharers]
 		return 0, false
 	}
 	return item.device, ok

@@ -18,8 +18,8 @@ const SharedLevel = 8
 
 const maxShared = 8 // of one device
 
-// several stands in [Set.holders] for the devices that share an address. No device can have this address.
-const several vl1.Address = 0xff << 32
+// severalHolders stands in [Set.holders] for the devices that share an address. No device can have this address.
+const severalHolders vl1.Address = 0xff << 32
 
 func byIPAndDevice(a, b holderItem) bool {
 	if a.network == b.network && a.ip == b.ip {
@@ -47,7 +47,7 @@ func (s *Set) isShared(id vl2.NetworkID, ip netip.Addr) bool { return len(s.Shar
 func (w *Writer) linkShared(d *Device) {
 	for _, ip := range d.Shared {
 		w.s.sharers.ReplaceOrInsert(holderItem{d.Network, ip.As16(), d.Address})
-		w.s.holders.ReplaceOrInsert(holderItem{d.Network, ip.As16(), several})
+		w.s.holders.ReplaceOrInsert(holderItem{d.Network, ip.As16(), severalHolders})
 	}
 }
 
@@ -55,7 +55,7 @@ func (w *Writer) unlinkShared(d *Device) {
 	for _, ip := range d.Shared {
 		w.s.sharers.Delete(holderItem{d.Network, ip.As16(), d.Address})
 		if !w.s.isShared(d.Network, ip) {
-			w.free(d.Network, ip, several)
+			w.free(d.Network, ip, severalHolders)
 			w.released(d.Network)
 		}
 	}
