@@ -54,6 +54,9 @@ spec:
                 secretKeyRef: {name: rootd-join, key: token, optional: true} # the first member makes it
             - name: ROOTD_JOIN_RETURN_FILE
               value: /run/secrets/rootd/return-token
+            # Behind a NAT, give each pod the public address of its node:
+            # - name: ROOTD_ENDPOINTS_BY_NAME
+            #   value: rootd-0=203.0.113.1:9993,rootd-1=203.0.113.2:9993,rootd-2=203.0.113.3:9993
           # There is no liveness probe: a restart brings no quorum back.
           readinessProbe:
             httpGet: {host: 127.0.0.1, port: 9994, path: /readyz}

@@ -36,5 +36,5 @@ func (c *ConsistencyChecker) Problem() string {
 //
 // Deprecated: Use [Cluster.ListProblems].
 func QuorumNotices(state *fsm.State) []string {
-	return problem.Texts(problem.TwoVoters.If("", twoVotersWarning(state)))
+	return problem.Texts(problem.TwoVoters.If("", twoVotersWarning(state, state.StatusOf)))
 }

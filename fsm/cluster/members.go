@@ -62,7 +62,7 @@ func (m *Membership) all(state *fsm.State) (all []admin.Member) {
 func (m *Membership) describe(state *fsm.State, o *fsm.Member, leader string) admin.Member {
 	id := strconv.Itoa(int(o.ID))
 	a := admin.Member{
-		ID: uint16(o.ID), Name: o.Name, Status: state.StatusOf(o.ID).String(), Version: o.Version, Feature: state.FeatureOf(o),
+		ID: uint16(o.ID), Name: o.Name, Status: m.standingOf(state, o.ID).status.String(), Version: o.Version, Feature: state.FeatureOf(o),
 		Vote: o.Vote.String(), Priority: o.Priority, Address: o.Address, Endpoints: o.Endpoints, Epoch: o.Epoch,
 		Joined: millis(o.Joined), Up: millis(o.Up), LastReport: millis(o.LastReport), Drain: DrainName(o.Drain), LogGone: m.lost.has(o.ID, state),
 		Weight: weightPercent(o), Site: o.Site,

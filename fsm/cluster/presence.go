@@ -52,6 +52,7 @@ type Presence struct {
 	run         uint64        // number of this run
 	write       chan struct{} // requests a write of the file
 	rounds      presenceRounds
+	hearing     hearing
 
 	mu       sync.Mutex // guards the following
 	known    map[table.MemberID]*memberRecord
@@ -252,6 +253,7 @@ func (p *Presence) reportLoop(ctx context.Context) error {
 		if p.log.leaderID() != "" {
 			led = time.Now()
 		}
+		p.hearing.noteLeader(led)
 		p.report(ctx, began, led)
 		pause := presenceEvery
 		if time.Since(began) < 2*startWait { // report early how far this run has committed
@@ -423,6 +425,7 @@ func (p *Presence) ask(ctx context.Context, o *other, q *presence) {
 		})
 	}
 	wg.Wait()
+	p.hearing.noteCall(o.id, o.answered, time.Now())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.Copy(p.reported, o.answer.Places) // tried in the next round

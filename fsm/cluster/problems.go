@@ -30,7 +30,7 @@ func (c *Cluster) ListProblems() []problem.Problem {
 	return slices.Concat(
 		halted, c.Consistency.ListProblems(), c.standingProblems(), link, c.setupProblems(),
 		c.Authority.ListProblems(c.View().Clock().Now()), unwritable,
-		c.repairProblems(), c.memberProblems(state), problem.TwoVoters.If("", twoVotersWarning(state)),
+		c.repairProblems(), c.memberProblems(state), problem.TwoVoters.If("", twoVotersWarning(state, c.self.statuses(state))),
 		c.Capacity.listProblems(state),
 	)
 }
@@ -45,8 +45,8 @@ func (c *Cluster) standingProblems() []problem.Problem {
 	case c.Fenced():
 		return problem.Fenced.If("", "clients get no answers: the cluster has declared this member down or removed it")
 	case c.Replica.Stats().LeaderID == "":
-		return problem.NoLeader.If("",
-			"no leader: peers are served from the last known state, and nothing new is written; start the members that are down")
+		state := c.View().State()
+		return problem.NoLeader.If("", noLeaderText(state, c.self.statuses(state)))
 	case c.Epoch() == 0:
 		return problem.StartUnconfirmed.If("", "the cluster has not confirmed the start of this member yet")
 	}
@@ -73,35 +73,39 @@ func (c *Cluster) repairProblems() (all []problem.Problem) {
 	return all
 }
 
-// memberProblems returns what the log shows to be wrong with each member.
+// memberProblems returns what is wrong with each member.
 func (c *Cluster) memberProblems(state *fsm.State) (all []problem.Problem) {
-	logBytes := uint64(c.Replica.Stats().LogBytes)
+	stats := c.Replica.Stats()
+	logBytes, hasLeader := uint64(stats.LogBytes), stats.LeaderID != ""
 	for i := range state.Members {
 		m := &state.Members[i]
 		if c.Readmission.lost.has(m.ID, state) {
 			advice := "rootctl server readmit " + m.Name
-			if c.Replica.Stats().LeaderID == "" { // that command needs a leader
+			if !hasLeader { // that command needs a leader
 				advice = noLeaderForOtherHint
 			}
 			all = append(all, problem.MemberLogLost.Newf(m.Name,
 				"server %s has lost its log, and waits to start with an empty one: %s", m.Name, advice))
 		}
-		all = slices.Concat(all, absenceProblems(state, m), endpointProblems(state, m), diskProblems(state, m, logBytes))
+		all = slices.Concat(all, absenceProblems(state, m, c.self.standingOf(state, m.ID), hasLeader),
+			endpointProblems(state, m), privateEndpointProblems(state, m), diskProblems(state, m, logBytes))
 	}
 	return all
 }
 
-// absenceProblems returns a problem if a member does not serve clients.
-func absenceProblems(state *fsm.State, m *fsm.Member) (all []problem.Problem) {
-	switch status := state.StatusOf(m.ID); {
-	case status == fsm.StatusDown && IsOneOfTwoVoters(state, m.ID): // it cannot be removed while it is down
+// absenceProblems returns a problem if a member does not serve clients. Without a leader, it advises no command that needs one.
+func absenceProblems(state *fsm.State, m *fsm.Member, now standing, hasLeader bool) (all []problem.Problem) {
+	switch status := now.status; {
+	case status == fsm.StatusDown && (!hasLeader || IsOneOfTwoVoters(state, m.ID)): // it cannot be removed while it is down
 		all = append(all, problem.MemberDown.Newf(m.Name, "server %s is down", m.Name))
 	case status == fsm.StatusDown:
 		all = append(all, problem.MemberDown.Newf(m.Name, "server %s is down: start it; if it is lost: rootctl server remove %[1]s", m.Name))
 	case status == fsm.StatusSuspect:
-		all = append(all, problem.MemberSilent.Newf(m.Name, "server %s has been silent for %s", m.Name, state.Silence(m).Round(time.Second)))
+		all = append(all, problem.MemberSilent.Newf(m.Name, "server %s has been silent for %s", m.Name, now.silence.Round(time.Second)))
 	case status == fsm.StatusJoining:
 		all = append(all, problem.MemberUnstarted.Newf(m.Name, "server %s has joined, but was never started: start rootd there", m.Name))
+	case m.Drain == fsm.DrainOperator && !hasLeader:
+		all = append(all, problem.MemberDrained.Newf(m.Name, "server %s is drained", m.Name))
 	case m.Drain == fsm.DrainOperator:
 		all = append(all, problem.MemberDrained.Newf(m.Name,
 			"server %s is drained: rootctl server undrain %[1]s lets it serve again", m.Name))

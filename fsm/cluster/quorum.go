@@ -77,7 +77,7 @@ func IsOneOfTwoVoters(state *fsm.State, id table.MemberID) bool {
 }
 
 // twoVotersWarning returns a warning if the cluster has two voters, else "".
-func twoVotersWarning(state *fsm.State) string {
+func twoVotersWarning(state *fsm.State, statusOf func(table.MemberID) fsm.Status) string {
 	voters := voterIDs(state)
 	if len(voters) != 2 {
 		return ""
@@ -85,7 +85,7 @@ func twoVotersWarning(state *fsm.State) string {
 	warning := fmt.Sprintf("only two servers vote, %s and %s, so losing either stops all changes: ",
 		knownName(state, voters[0]), knownName(state, voters[1]))
 	for _, id := range voters {
-		if state.IsRemoved(id) || state.StatusOf(id) == fsm.StatusDown {
+		if status := statusOf(id); state.IsRemoved(id) || status == fsm.StatusDown || status == fsm.StatusSuspect {
 			return warning + missingVoterHint(state, id)
 		}
 	}

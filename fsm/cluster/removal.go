@@ -48,6 +48,7 @@ func (m *Membership) RemoveMember(ctx context.Context, name string, o admin.Remo
 	}
 	removal := &admin.Removal{
 		Member: m.describe(state, gone, m.log.leaderID()), Peers: Attached(ctx, state, gone.ID), Self: gone.ID == m.id,
+		Stranded: FindStranded(ctx, state, WorkingEndpoints(state, gone.ID)),
 	}
 	if !m.log.WaitLeader(ctx) {
 		return nil, m.log.explainNoQuorum(whatRemove)

@@ -117,7 +117,8 @@ func TestTwoVotersWarning(t *testing.T) {
 		"Vv":  "start rootd on m2 again; to remove it, leave it running",
 		"VR":  "m2 was removed but still has its vote",
 	} {
-		got := twoVotersWarning(clusterOf(members))
+		state := clusterOf(members)
+		got := twoVotersWarning(state, state.StatusOf)
 		if !matches(got, want) {
 			t.Errorf("%s: %q, want %q", members, got, want)
 		}

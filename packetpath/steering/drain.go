@@ -34,6 +34,7 @@ func (s *Steering) Drain(ctx context.Context, name string, plan bool) (*admin.Dr
 	d := &admin.Drain{Member: o.Name, ID: uint16(o.ID), State: cluster.DrainName(o.Drain), Active: s.active(ctx, o), Open: openTo(state, o.ID)}
 	if plan || d.Active == 0 {
 		d.Attached = cluster.Attached(ctx, state, o.ID)
+		d.Stranded = cluster.FindStranded(ctx, state, cluster.WorkingEndpoints(state, o.ID))
 	} else { // commands ask all the time
 		d.Attached = cluster.EstimateAttached(state, o.ID)
 	}

@@ -125,7 +125,7 @@ func FromArchive(ctx context.Context, o ArchiveOptions) (*Archive, error) {
 	a.plan = &Founding{
 		DataDir: o.Dir, Archive: plan.Taken.Content.Meta, Cluster: hex.EncodeToString(st.Cluster.ID[:]), ClusterName: st.Cluster.Name, Root: st.Cluster.Root.Address.String(),
 		Name: o.Name, Member: a.self.id, Address: o.Address, Epoch: plan.Takes.Epoch, Peers: st.Peers, PlanetKey: a.secrets.PlanetKey != nil,
-		Planet: planetOf(st, raw, next), Contents: st.Contents().String(), Duration: took.Seconds(),
+		Planet: a.self.describePlanet(ctx, st, raw, next), Contents: st.Contents().String(), Duration: took.Seconds(),
 		Others: g.evidence.Members, Plan: plan,
 	}
 	return a, ctx.Err()

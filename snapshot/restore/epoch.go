@@ -1,12 +1,14 @@
 package restore
 
 import (
+	"context"
 	"fmt"
 	"net/netip"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
+	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
@@ -64,13 +66,17 @@ type Planet struct {
 	Signed  bool             `json:"signed"`  // the signing key is here: the first start publishes the new planet
 	Added   []netip.AddrPort `json:"added,omitzero"`
 	Removed []netip.AddrPort `json:"removed,omitzero"`
+	// Stranded are the devices that may know no endpoint of the new member.
+	Stranded *admin.Stranded `json:"stranded,omitempty"`
 }
 
-func planetOf(st *fsm.State, raw []byte, next *admin.NextPlanet) Planet {
+// describePlanet describes the result of [member.planet].
+func (m *member) describePlanet(ctx context.Context, st *fsm.State, raw []byte, next *admin.NextPlanet) Planet {
 	if st.Planet == nil {
 		return Planet{}
 	}
 	p := Planet{WorldID: fmt.Sprintf("%016x", st.Planet.World.ID), Signed: raw != nil}
+	p.Stranded = cluster.FindStranded(ctx, st, m.endpoints)
 	if next != nil {
 		p.Changes, p.Added, p.Removed = next.Changed(), next.Added, next.Removed
 	}

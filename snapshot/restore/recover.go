@@ -155,7 +155,7 @@ func (o MemberOptions) examine(ctx context.Context, d *datadir.Dir) (*work, erro
 	if err != nil {
 		return nil, err
 	}
-	w.plan.Planet = planetOf(st, nil, next)
+	w.plan.Planet = w.self.describePlanet(ctx, st, nil, next)
 	w.plan.Planet.Signed = next != nil && next.Changed() && d.SigningKey != nil
 	return w, ctx.Err()
 }

@@ -275,6 +275,8 @@ type Removal struct {
 	// After it, VotersLeft voters are reachable, and VotersNeeded make a quorum.
 	VotersLeft   int `json:"voters_left"`
 	VotersNeeded int `json:"voters_needed"`
+	// Stranded are the devices that may not find the root without it; nil: no planet is published.
+	Stranded *Stranded `json:"stranded,omitempty"`
 }
 
 // Token is a join token in the log, which does not hold its secret.

@@ -37,6 +37,8 @@ type Drain struct {
 	// Open lists the members that can take its peers.
 	Open []string     `json:"open"`
 	Plan []DrainShare `json:"plan,omitzero"`
+	// Stranded are the devices that may not find the root while it is stopped. Only a plan has them, and a drain that is complete.
+	Stranded *Stranded `json:"stranded,omitempty"`
 }
 
 // DrainShare counts the peers that would go to one other member. A peer counts once for each address family.

@@ -107,7 +107,7 @@ func (m *Member) problem() Problem {
 		p.ID, p.Bad, p.Text, p.Command = ProblemLogGone, true, m.Name+" has lost its log, and waits to start with an empty one.", "rootctl server readmit "+m.Name
 	case m.Status == StatusDown:
 		p.ID, p.Bad, p.Command = ProblemDown, true, "systemctl start rootd"
-		p.Text = m.Name + " is down. Its devices move to other servers. Start it again; remove it only if it will not come back."
+		p.Text = m.Name + " is down. Start it again; remove it only if it will not come back."
 	case m.Status == StatusSuspect:
 		p.ID, p.Bad, p.Text = "silent", true, m.Name+" is silent."
 	case m.Status == StatusJoining:

@@ -14,19 +14,25 @@ type Site struct {
 	Fatal   bool     `json:"fatal"` // its loss would end the quorum
 }
 
+func (s *Site) describe() string {
+	members := strings.Join(s.Members, ", ")
+	if s.Named {
+		return fmt.Sprintf("site %s (%s)", s.Name, members)
+	}
+	return "the site of " + members
+}
+
 // DescribeSites says in one line which loss of a site would end the quorum. It returns "" for a single member.
+//
+// Deprecated: Use [Redundancy.Describe], which also considers whether devices reach the members.
 func DescribeSites(all []Site) string {
 	if len(all) == 0 || (len(all) == 1 && len(all[0].Members) == 1) {
 		return ""
 	}
 	var fatal []string
 	for _, s := range all {
-		members := strings.Join(s.Members, ", ")
-		switch {
-		case s.Fatal && s.Named:
-			fatal = append(fatal, fmt.Sprintf("site %s (%s)", s.Name, members))
-		case s.Fatal:
-			fatal = append(fatal, "the site of "+members)
+		if s.Fatal {
+			fatal = append(fatal, s.describe())
 		}
 	}
 	if len(fatal) == 0 {

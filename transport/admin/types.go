@@ -52,6 +52,8 @@ type Status struct {
 	Notices     []string `json:"notices,omitzero"`
 	MembersDown []string `json:"members_down,omitzero"` // names
 	Sites       []Site   `json:"sites,omitzero"`
+	// Redundancy is nil for a single member.
+	Redundancy *Redundancy `json:"redundancy,omitempty"`
 	// Backups is what is wrong with the backups of the cluster, one sentence each.
 	Backups []string `json:"backups,omitzero"`
 	// Restorable is the best copy that would survive the cluster; nil: there is none.

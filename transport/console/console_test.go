@@ -26,9 +26,10 @@ var hostile = []string{"<script>alert(1)</script>", `" onmouseover="alert(1)`, "
 
 // member is a source with one network, whose names are all the same text.
 type member struct {
-	unreached string // the name of a device that confirms no change; "": none
 	Source
 	optionalParts
+	unreached string // the name of a device that confirms no change; "": none
+
 	name    string
 	changes []*admin.Change
 	called  []string // the other changes
@@ -328,7 +329,7 @@ func TestNames(t *testing.T) {
 	web, l := serve(t, m)
 	c := browser(t, web, l, admin.ConsoleEverything)
 	for _, name := range hostile {
-		m.name = name
+		m.name, m.unreached = name, name
 		for _, p := range pages() {
 			status, body := ask(t, c, http.MethodGet, web.URL+example(p), nil)
 			if status != http.StatusOK {

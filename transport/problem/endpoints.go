@@ -12,6 +12,11 @@ var (
 		Fix:  "Open the UDP port to all addresses.",
 		Page: "servers.md#a-server-that-devices-cannot-reach",
 	})
+	EndpointPrivate = declare(Kind{
+		Code: "endpoint-private", Severity: Warning, Title: "A server has only private endpoints",
+		Fix:  "Set endpoints to its public address, and restart it.",
+		Page: "servers.md#give-a-server-a-new-address-or-name",
+	})
 	EndpointDeserted = declare(Kind{
 		Code: "endpoint-deserted", Severity: Warning, Title: "All devices at an endpoint fell silent",
 		Fix:  "If the devices are online, open the UDP port in the firewall.",

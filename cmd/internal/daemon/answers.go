@@ -161,7 +161,7 @@ func (a answers) Status(ctx context.Context) (*admin.Status, error) {
 	if self, ok := state.Member(a.ID()); ok {
 		st.Drain = cluster.DrainName(self.Drain)
 	}
-	st.Ready, st.Sites = m.isReady(), cluster.DescribeSites(state)
+	st.Ready, st.Sites, st.Redundancy = m.isReady(), cluster.DescribeSites(state), a.Redundancy(state)
 	problems, restorable := m.problemsAndBackup(ctx)
 	setProblems(st, problems)
 	st.Restorable, st.Upstream = restorable, m.upstream.Status()

@@ -40,6 +40,8 @@ type Config struct {
 	Endpoints []netip.AddrPort `key:"endpoints" help:"Public addresses of this server for the planet, in order. Empty: guessed from the network interfaces."`
 	Position  string           `key:"position" help:"Latitude and longitude of this server, such as 52.37,4.89. Empty: located by its endpoints."`
 
+	EndpointsByName string `key:"endpoints_by_name" help:"Endpoints for servers that share their settings, such as pods: rootd-0=203.0.113.1:9993,rootd-1=203.0.113.2:9993. Those with the name of this server replace endpoints."`
+
 	Geo       GeoConfig       `section:"geo" help:"Locations of devices, for steering."`
 	Cluster   ClusterConfig   `section:"cluster" help:"Connections between servers, with TLS and certificates of the cluster's own CA."`
 	Admin     AdminConfig     `section:"admin" help:"The socket for rootctl. Its owner may do everything."`
@@ -309,6 +311,7 @@ func parseWith(environment, args []string, usage io.Writer) (*Invocation, error)
 	for _, set := range given {
 		set()
 	}
+	inv.Config.Endpoints, _ = inv.Config.ownEndpoints() // the rules report the error
 	if err == nil {
 		err = l.Check(inv.Config.rules)
 	}
@@ -390,6 +393,9 @@ func (c *Config) rules(complain func(key, what string)) {
 	}
 	complain("listen", checkListen(c.Listen))
 	complain("endpoints", checkEndpoints(c.Endpoints))
+	if _, err := c.ownEndpoints(); err != nil {
+		complain("endpoints_by_name", err.Error())
+	}
 	if c.Position != "" {
 		if _, err := geo.ParsePoint(c.Position); err != nil {
 			complain("position", err.Error())

@@ -385,6 +385,7 @@ func (e *env) printFounding(f *restored) {
 	}
 	e.printRecoveryPlan(f.Plan, f.sources)
 	e.printNotRestored(&f.beyondState)
+	e.printStranded(f.Planet.Stranded, "with only this server")
 	e.printOthers(f.Others)
 	e.printf("\n")
 	e.fields(

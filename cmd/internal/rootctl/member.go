@@ -268,6 +268,7 @@ func (e *env) printRemoval(r *admin.Removal) {
 	}
 	e.printf("server %s (ID %d, %s) %s; %s attached to it; voters left: %s, a quorum needs %s\n", r.Member.Name, r.Member.ID, r.Member.Status, verb,
 		plural(r.Peers, "device was", "devices were"), count(r.VotersLeft), count(r.VotersNeeded))
+	e.printStranded(r.Stranded, "without server "+r.Member.Name)
 	if r.Done {
 		return // --force has overridden the problems
 	}
@@ -459,7 +460,7 @@ func newMemberDrain(e *env) *cobra.Command {
 		Short: "Move all devices of a server to other servers",
 		Long: "drain moves each device to the server that is best for it, as fast as the cluster can, or at the rate of the setting " +
 			"steering_moves_per_second if that is set, and sends no new devices here. " +
-			"It waits until all active devices have moved. Devices that are offline move when they come back. " +
+			"It waits until all active devices have moved, and names the offline devices that know the address of no other server. " +
 			"The server stays drained, also after a restart, until rootctl server undrain. " +
 			"drain is refused during an upgrade, and while no other root of the planet could serve the devices; --allow-outage overrides the latter.\n\n" +
 			"--dry-run changes nothing. It shows how many devices would move where, and how their latency would change.",
@@ -510,12 +511,15 @@ func (e *env) drainPlan(ctx context.Context, name string) error {
 			}
 			row(cmp.Or(p.Target, "(none: they stay)"), count(p.Peers), before, after, longest)
 		}
+		e.printStranded(d.Stranded, whileStopped(d))
 		if len(d.Open) == 0 {
 			e.note("! no other server can take the devices: one must be up, in the planet, and not draining")
 		}
 		e.note("devices with IPv4 and IPv6 count twice; round trips are medians")
 	})
 }
+
+func whileStopped(d *admin.Drain) string { return "if you stop server " + d.Member }
 
 func activeText(d *admin.Drain) string {
 	if d.Active < 0 {
@@ -574,8 +578,9 @@ func (e *env) drain(ctx context.Context, name string, timeout time.Duration, noW
 	return e.print(d, nil, func() {
 		e.printf("server %s is drained after %s: no active device is left", d.Member, e.now().Sub(began).Round(100*time.Millisecond))
 		if d.Attached > 0 {
-			e.printf("; %s offline devices will attach elsewhere when they return", count(d.Attached))
+			e.printf("; %s last attached to it", plural(d.Attached, "offline device was", "offline devices were"))
 		}
 		e.printf("\n")
+		e.printStranded(d.Stranded, whileStopped(d))
 	})
 }

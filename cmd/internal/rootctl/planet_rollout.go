@@ -87,9 +87,14 @@ func planetPrepare(ctx context.Context, e *env, out string) error {
 	if err := mayReplace(out, next.World, p.world); err != nil {
 		return err
 	}
+	stranded, err := e.strandedByDelta(ctx, next)
+	if err != nil {
+		return err
+	}
 	w, err := writeNext(out, next.World)
-	return e.print(prepareJSON{worldJSON: w, Changed: true, Delta: next}, err, func() {
+	return e.print(prepareJSON{worldJSON: w, Changed: true, Delta: next, Stranded: stranded}, err, func() {
 		e.printDelta(next)
+		e.printStranded(stranded, withoutText(next.Removed))
 		e.printf("\nwrote %s, not signed yet\n", out)
 		if p.planet.Auto {
 			e.note("\nnote: the cluster keeps the signing key, and publishes this automatically within seconds (planet_auto is on)")
@@ -101,8 +106,9 @@ func planetPrepare(ctx context.Context, e *env, out string) error {
 
 type prepareJSON struct {
 	worldJSON
-	Changed bool              `json:"changed"`
-	Delta   *admin.NextPlanet `json:"delta,omitempty"`
+	Changed  bool              `json:"changed"`
+	Delta    *admin.NextPlanet `json:"delta,omitempty"`
+	Stranded *admin.Stranded   `json:"stranded,omitempty"`
 }
 
 func (e *env) printDelta(n *admin.NextPlanet) {
@@ -128,7 +134,7 @@ func (e *env) planetHint(ctx context.Context, before *vl1.World) {
 		return
 	}
 	if before != nil && before.Timestamp < p.world.Timestamp {
-		e.printf("\nplanet: version %d was published meanwhile; devices fetch it by themselves\n", p.world.Timestamp)
+		e.printf("\nplanet: version %d was published meanwhile; rootctl planet status counts the devices that have it\n", p.world.Timestamp)
 		e.printDelta(deltaOf(before, p.world, p.root))
 	}
 	switch {
@@ -156,18 +162,43 @@ func deltaOf(before, after *vl1.World, root vl1.Identity) *admin.NextPlanet {
 }
 
 func newPlanetStatus(e *env) *cobra.Command {
-	return &cobra.Command{
+	var without []string
+	c := &cobra.Command{
 		Use:   "status",
 		Short: "Show how many devices carry which planet",
-		Long: "status counts the devices in the log by the version of their planet. Servers send a new version to their devices, " +
-			"so nearly all have it within minutes. Offline devices get it when they return.\n\n" +
-			"Remove old endpoints only when enough carry the new planet.",
-		Example: "  rootctl planet status\n  rootctl planet status -o json | jq '.adopted / .peers'",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			a, err := e.rootd().Adoption(cmd.Context())
-			return e.print(a, err, func() { e.printAdoption(a) })
-		},
+		Long: "status counts the devices in the log by the version of their planet, and names those that may know no working address of the root. " +
+			"A device gets the current planet when it reaches a server.\n\n" +
+			"Before you give up an address, ask with --without which devices would be lost.",
+		Example: "  rootctl planet status\n  rootctl planet status --without 203.0.113.1\n  rootctl planet status -o json | jq '.adopted / .peers'",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return planetStatus(cmd.Context(), e, without) },
 	}
+	c.Flags().StringSliceVar(&without, "without", nil, "name the devices that would be lost without this `ADDRESS` or endpoint; may be repeated")
+	return c
+}
+
+func planetStatus(ctx context.Context, e *env, without []string) error {
+	dropped, err := parseDropped(without)
+	if err != nil {
+		return err
+	}
+	var status struct {
+		*admin.Adoption
+		Stranded *admin.Stranded `json:"stranded,omitempty"`
+	}
+	if status.Adoption, err = e.rootd().Adoption(ctx); err != nil {
+		return err
+	}
+	status.Stranded, err = e.strandedWithout(ctx, dropped)
+	if err == nil && status.Stranded == nil && len(dropped) > 0 {
+		return &userError{what: "this rootd is too old for --without", hint: "upgrade it, or ask a server that is upgraded"}
+	}
+	return e.print(status, err, func() {
+		e.printAdoption(status.Adoption)
+		e.printStranded(status.Stranded, withoutText(dropped))
+		if len(dropped) > 0 && status.Stranded.Count == 0 {
+			e.printf("%s, each device whose planet is known still has a working address\n", withoutText(dropped))
+		}
+	})
 }
 
 func (e *env) printAdoption(a *admin.Adoption) {
@@ -220,17 +251,42 @@ func curve(points []admin.AdoptionPoint) string {
 }
 
 func newPlanetPublish(e *env) *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	c := &cobra.Command{
 		Use:   "publish FILE|-",
 		Short: "Publish a signed planet to all devices",
-		Long: "publish puts a newer version of the planet into the log. Devices get it within minutes " +
-			"and store it automatically. Old endpoints must answer until devices have it: rootctl status shows how many do.",
+		Long: "publish puts a newer version of the planet into the log. Devices that are online get it, and store it. " +
+			"If it drops endpoints, publish first names the devices that know no other, and asks on a terminal. " +
+			"These endpoints must answer until rootctl planet status names no device.",
 		Example: "  rootctl planet make --from current --add 198.51.100.7:9993 --out planet.new\n  rootctl planet verify planet.new --replaces current\n  rootctl planet publish planet.new",
-		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0]) },
+		RunE:    func(cmd *cobra.Command, args []string) error { return planetPublish(cmd.Context(), e, args[0], yes) },
 	}
+	c.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
+	return c
 }
 
-func planetPublish(ctx context.Context, e *env, name string) error {
+// previewPlanet names the devices that know none of the endpoints that a planet keeps, and lets the operator confirm that.
+func (e *env) previewPlanet(ctx context.Context, next *vl1.World, ask bool) (*admin.Stranded, error) {
+	held, err := planetFrom(ctx, e.rootd(), "")
+	if errors.Is(err, admin.ErrNotFound) || (err == nil && held.world.ReplacedBy(next) != nil) {
+		return nil, nil // it is the first planet, or the current one, or one that rootd refuses
+	}
+	if err != nil {
+		return nil, err
+	}
+	delta := deltaOf(held.world, next, held.root)
+	stranded, err := e.strandedByDelta(ctx, delta)
+	if err != nil || stranded == nil || e.output == "json" {
+		return stranded, err
+	}
+	e.printStranded(stranded, withoutText(delta.Removed))
+	if ask && stranded.Count > 0 {
+		err = e.confirm("Publish the planet?")
+	}
+	return stranded, err
+}
+
+func planetPublish(ctx context.Context, e *env, name string, yes bool) error {
 	if name == current {
 		return usageError("the current planet is already published")
 	}
@@ -244,6 +300,10 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 	if err := requireValid(name, w); err != nil {
 		return err
 	}
+	stranded, err := e.previewPlanet(ctx, w, !yes && name != "-" && e.terminal())
+	if err != nil {
+		return err
+	}
 	p, err := e.rootd().PublishPlanet(ctx, raw)
 	if errors.Is(err, admin.ErrRefused) && hintOf(err) == "" {
 		return &userError{err: err, hint: "see rootctl planet verify " + name + " --replaces current"}
@@ -251,7 +311,11 @@ func planetPublish(ctx context.Context, e *env, name string) error {
 	if err != nil {
 		return err
 	}
-	return e.print(p.PlanetSummary, nil, func() {
+	published := struct {
+		admin.PlanetSummary
+		Stranded *admin.Stranded `json:"stranded,omitempty"`
+	}{p.PlanetSummary, stranded}
+	return e.print(published, nil, func() {
 		e.printf("published world %s, version %d, %s with %s, fingerprint %s\n", p.WorldID, p.Timestamp,
 			plural(p.Roots, "root", "roots"), plural(p.Endpoints, "endpoint", "endpoints"), p.Fingerprint)
 	})

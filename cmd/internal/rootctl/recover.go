@@ -161,6 +161,7 @@ func (e *env) printRecovery(r *restore.Recovery, sources *recovery.Restore) {
 	if n := r.Last - r.Committed; n > 0 {
 		e.printf("! %s at the end of the log may never have been committed; the cluster keeps them\n", plural(int(n), "entry", "entries"))
 	}
+	e.printStranded(r.Planet.Stranded, "with only this server")
 	e.printOthers(r.Others)
 	e.printf("\n")
 	e.fields(
@@ -176,6 +177,8 @@ func (e *env) printRecovery(r *restore.Recovery, sources *recovery.Restore) {
 // printRecoveryPlanetStep prints what the operator has to do for the clients.
 func (e *env) printRecoveryPlanetStep(n int, p *restore.Planet) {
 	switch {
+	case !p.Changes && p.Stranded != nil && p.Stranded.Count > 0:
+		e.printf("  %d. The planet does not change. Install its file on the devices that know no working address: rootctl planet status\n", n)
 	case !p.Changes:
 		e.printf("  %d. Devices need no change: the planet does not change\n", n)
 	case p.Signed:

@@ -16,7 +16,8 @@ func newStatus(e *env) *cobra.Command {
 		Use:   "status",
 		Short: "Show the state of the server: log, devices, planet, traffic",
 		Long: "status prints the state of the running rootd on one screen, and then its problems and those of its cluster.\n\n" +
-			"All is well if the server is ready and no line begins with \"!\". \"devices\" counts all devices that the root knows, " +
+			"rootd has found no problem if the server is ready and no line begins with \"!\". " +
+			"\"redundancy\" says how many servers may fail, so that a quorum and a server that devices reach are left. \"devices\" counts all devices that the root knows, " +
 			"then those that have contacted this server, have answered it, and have the current planet file. " +
 			"\"contents\" is a hash of the stored state, and \"log\" shows the Raft log that holds it. " +
 			"\"work\" counts the requests of devices and the relayed packets. " +
@@ -80,7 +81,7 @@ func (e *env) printStatus(s *admin.Status) {
 		"server", fmt.Sprintf("%s, %s, up %s, pid %d", s.Name, strings.TrimSpace(state+" "+s.Drain), span(seconds(s.Uptime)), s.PID),
 		"version", version,
 		"cluster", strings.TrimSpace(s.Cluster.Name+" "+s.Cluster.ID)+", "+members+epoch,
-		"sites", admin.DescribeSites(s.Sites),
+		"redundancy", s.Redundancy.Describe(s.Sites),
 		"second cluster", describePartner(s.Partner),
 		"upstream", describeUpstream(s.Upstream),
 		"backups", describeRestorable(s.Restorable),

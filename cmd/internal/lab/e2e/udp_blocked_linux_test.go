@@ -121,7 +121,7 @@ func (b binaries) udpBlocked(t *testing.T) {
 	f.start(0)
 	eventually(t, "it answers without a leader", func() bool {
 		output := b.status(t, f.Members[0])
-		return strings.Contains(output, "peers are served from the last known state") &&
+		return strings.Contains(output, "devices are served from the last known state") &&
 			strings.Contains(output, "server fra1 is not ready") && !strings.Contains(output, "not serve")
 	})
 	peers[0].hello(t)

@@ -1,41 +1,82 @@
 package world
 
 import (
-	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/wait"
 )
 
-// lists reports whether each member lists a peer in one of the states.
-func (w *world) lists(peer vl1.Address, states ...string) bool {
-	return !slices.ContainsFunc(w.hosts, func(h *host) bool {
-		p, err := h.running().API().Peer(w.Context(), peer)
-		return err != nil || !slices.Contains(states, p.State)
+// awaitEnforcement waits until the changes of the network have settled, as a command does.
+func (l *lan) awaitEnforcement(at *host) *admin.Enforcement {
+	l.Helper()
+	began := time.Now()
+	e, err := admin.AwaitEnforcement(l.ctx, at.running().Networks, l.id, func(*admin.Enforcement) bool {
+		return time.Since(began) < time.Minute
+	})
+	if err != nil || !e.Settled {
+		l.Fatalf("the changes have not settled: %+v, %v", e, err)
+	}
+	return e
+}
+
+// TestEnforcementTellsWhatHolds: a block holds when it is reported to, and a silent device and a dead server are named.
+func TestEnforcementTellsWhatHolds(t *testing.T) {
+	inLAN(t, 3, func(l *lan) {
+		leader, follower := l.leader().host, l.follower()
+		all := l.joinMany(9)
+		in, out := all[:6], all[6:]
+		l.changeAt(leader, out[0].authorized(false))
+		e := l.awaitEnforcement(follower)
+		if !e.Holds || e.Online != len(all) || slices.ContainsFunc(in, func(d *laptop) bool { return d.accepts(out[0]) }) {
+			l.Errorf("with all devices online: %+v", e)
+		}
+
+		silent := in[0]
+		silent.setOff(true)
+		l.changeAt(leader, out[1].authorized(false))
+		e = l.awaitEnforcement(follower)
+		if e.Holds || len(e.Devices) != 1 || e.Devices[0].Address != silent.id.Address {
+			l.Errorf("with the silent device %s: %+v", silent.id.Address, e)
+		}
+		silent.setOff(false)
+
+		follower.kill()
+		l.changeAt(leader, out[2].authorized(false))
+		e = l.awaitEnforcement(leader)
+		if e.Holds || len(e.Unchecked) != 1 || !strings.Contains(e.Unchecked[0], follower.name) {
+			l.Errorf("with the dead server %s: %+v", follower.name, e)
+		}
 	})
 }
 
-// A device loses Bob, and keeps Alice.
-func TestOnlyAPeerThatAnswersIsListedAsServed(t *testing.T) {
-	inFleet(t, 1, []int{0, 1}, []int{0}, 1, func(f *twoRoots) {
-		f.addClients(1, []string{"1.14"}, 1, func(int) bool { return true })
-		peer := f.clients[0].record(f.world).Address
-		stays := func(w *world, d time.Duration) {
-			for end := time.Now().Add(d); time.Now().Before(end); wait.For(f.Context(), time.Second) {
-				if !w.lists(peer, admin.PeerConfirmed, admin.PeerElsewhere) {
-					t.Fatal("an idle peer is not listed as served")
-				}
+// TestStatusWithoutQuorum: the survivor reports what it hears, and advises no command that needs a quorum.
+func TestStatusWithoutQuorum(t *testing.T) {
+	inLAN(t, 3, func(l *lan) {
+		l.settle()
+		survivor := l.hosts[2].running()
+		statuses := func() (all []string) {
+			members, err := survivor.API().Members(l.ctx)
+			l.must(err)
+			for _, m := range members.Members {
+				all = append(all, m.Status)
 			}
+			return all
 		}
-		stays(f.bob, 2*time.Minute)
-		lost := f.bob.hosts[0].endpoints()
-		source := f.clients[0].record(f.bob).V4.Addr()
-		f.setFirewall(func(from, to netip.AddrPort, _ bool) bool { return from.Addr() == source && slices.Contains(lost, to) })
-		f.until("Bob lists it as silent", 42*time.Second, func() bool { return f.bob.lists(peer, admin.PeerSilent) })
-		stays(f.world, 2*time.Minute)
+		l.hosts[0].kill()
+		l.hosts[1].kill()
+		l.until("the dead servers are down", time.Minute, func() bool {
+			time.Sleep(time.Second)
+			return slices.Equal(statuses(), []string{admin.StatusDown, admin.StatusDown, admin.StatusUp})
+		})
+		var texts string
+		for _, p := range survivor.Problems() {
+			texts += p.Text + "\n"
+		}
+		if !strings.Contains(texts, "hears only "+l.hosts[2].name) || strings.Contains(texts, "server remove") {
+			l.Errorf("the problems are:\n%s", texts)
+		}
 	})
 }

@@ -205,6 +205,10 @@ func endpointStages() map[*problem.Kind]stage {
 				find(f.hosts[0])
 			})
 		}},
+		problem.EndpointPrivate: caused(1, func(l *lan) *host {
+			l.firstOctet = 45 // the first member keeps its private address
+			return l.addMember(0)
+		}),
 		problem.EndpointDeserted:     injected("the members of a world find the reason by probing, and report endpoint-unreached"),
 		problem.EndpointDropped:      injected("the devices of a world leave a dropped endpoint within seconds"),
 		problem.EndpointUnserved:     injected(needsMachine),
