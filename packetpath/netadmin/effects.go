@@ -76,7 +76,7 @@ func deletionEffects(old *network.Entry) []admin.Effect {
 	if old == nil || old.Authorized == 0 {
 		return nil
 	}
-	text := fmt.Sprintf("the network has authorized devices, and they lose it at once: %d", old.Authorized)
+	text := fmt.Sprintf("the network has authorized devices, and they lose it: %d", old.Authorized)
 	return []admin.Effect{{Kind: "network-deleted", Text: text, Devices: old.Authorized}}
 }
 

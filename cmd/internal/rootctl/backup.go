@@ -104,7 +104,7 @@ func (e *env) printBackups(s *admin.BackupStatus) {
 	e.printBackupNotes(s)
 }
 
-// endedHistoryNote returns what a copy still holds of another history, or "". It offers to delete only one that the cluster has whole.
+// endedHistoryNote returns what a copy still holds of another history, or "". It offers to delete only one whose files add nothing.
 func endedHistoryNote(c *admin.BackupCopy, h *admin.BackupHistory) string {
 	holds := fmt.Sprintf("%s also holds the ended history %s (%s)", c.Where, h.Name, bytesText(h.Bytes))
 	switch {
@@ -115,7 +115,8 @@ func endedHistoryNote(c *admin.BackupCopy, h *admin.BackupHistory) string {
 	case c.Kind == admin.CopyDisk:
 		return "" // it expires
 	}
-	return fmt.Sprintf("%s, of which this cluster has every change; to remove it: rootctl backup abandon %s --delete", holds, h.Name)
+	return fmt.Sprintf("%s; this cluster has every change that is stored there, but its servers may have made others; "+
+		"to remove it: rootctl backup abandon %s --delete", holds, h.Name)
 }
 
 func (e *env) printBackupNotes(s *admin.BackupStatus) {

@@ -83,7 +83,7 @@ func (e *env) doctor(ctx context.Context, args, ignore []string) (*doctor.Report
 
 func (e *env) printDoctor(r *doctor.Report) {
 	if len(r.Findings) == 0 {
-		e.printf("Everything works.\n")
+		e.printf("No check has found a problem.\n")
 	}
 	for _, f := range r.Findings {
 		e.printf("%s: %s [%s]\n", strings.ToUpper(string(f.Severity)), f.Text, cmp.Or(f.Code, f.Kind))

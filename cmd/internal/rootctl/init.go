@@ -45,8 +45,8 @@ func newInit(e *env) *cobra.Command {
 			"authority of the cluster that others may join later (rootctl token create). It turns backups on, starts the service, and waits until it is running.\n\n" +
 			"You can run init twice, or again after an interruption: it never replaces existing files.\n\n" +
 			"To replace a zerotier-one that is the root of your devices, stop it and give its home directory as --identity. From that directory, init reads the identity, " +
-			"the planet, the moons, the addresses of the devices and the networks of the controller. It changes nothing there. rootd contacts these devices when it starts, so they " +
-			"reach the root again within seconds. init also finds the planet and its signing key " +
+			"the planet, the moons, the addresses of the devices and the networks of the controller. It changes nothing there. rootd contacts these devices when it starts. " +
+			"One that this call does not reach, for example because of its NAT, can take 15 minutes. init also finds the planet and its signing key " +
 			"where docker-zerotier-planet and ZTNET keep them. " +
 			"If they are elsewhere, name them with --planet and --key: without the key, the planet can never change.\n\n" +
 			"After a disaster, --from BACKUP rebuilds the first server of a lost cluster: same identity, planet key, networks and settings, in a " +

@@ -106,7 +106,7 @@ func stateOfJoiner(m *admin.Members, id uint16, caughtUpFor time.Duration) (stat
 		return "waiting to hear from the leader", false
 	case self.Status != admin.StatusUp:
 		return "starting (" + self.Status + ")", false
-	case self.Role == admin.RoleLeader, self.Role == admin.RoleVoter:
+	case self.Role == admin.RoleLeader, self.Role == admin.RoleVoter && self.Lag <= caughtUp:
 		return "a voter, up to date", true
 	case self.AppliedIndex == 0 || self.Lag > caughtUp:
 		return fmt.Sprintf("catching up: %s entries applied, %s to go", count(self.AppliedIndex), count(self.Lag)), false

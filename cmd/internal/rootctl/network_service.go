@@ -346,7 +346,7 @@ func newServiceRemove(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "remove NETWORK NAME...",
 		Short:             "Remove services, and free their addresses",
-		Long:              "remove deletes services and closes their connections at once. Devices stop using a removed DNS server.",
+		Long:              "remove deletes services and closes their connections at once. A device stops using a removed DNS server with its next configuration.",
 		Example:           "  rootctl network service remove home web",
 		ValidArgsFunction: e.completeServices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
