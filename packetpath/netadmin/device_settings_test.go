@@ -15,7 +15,7 @@ import (
 var sampleSettings = admin.DeviceSettings{
 	Name: "laptop", Authorized: true, Bridge: true, NoAutoAssign: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.77")},
 	Tags: []admin.DeviceTag{{ID: 1, Value: 2}}, Capabilities: []uint32{7}, Extra: []byte(`{"a":1}`),
-	Note: "=in the basement", WatchSeconds: 600,
+	Note: "=in the basement", WatchSeconds: 600, SharedAddresses: []netip.Addr{netip.MustParseAddr("10.1.0.100")},
 }
 
 // TestEveryDeviceSetting sets each setting through the admin API, and moves it to another cluster in a table.
@@ -29,7 +29,7 @@ func TestEveryDeviceSetting(t *testing.T) {
 			return reflect.ValueOf(describeDeviceSettings(d)).FieldByIndex(field.Index).Interface()
 		}
 		first := newImportLab(t, "10.1.0.0/24")
-		allowRanges(t, first.c)
+		setLevel(t, first.c, network.SharedLevel)
 		change := admin.DeviceChange{Address: fileLaptop, DeviceSettings: sampleSettings}
 		change.Mark(reflect.ValueOf(&change.DeviceSettings).Elem().FieldByIndex(field.Index).Addr().Interface())
 		changed, err := first.c.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: first.id, Devices: []admin.DeviceChange{change}})
@@ -50,7 +50,7 @@ func TestEveryDeviceSetting(t *testing.T) {
 			t.Fatal(err)
 		}
 		second := newImportLab(t, "10.1.0.0/24")
-		allowRanges(t, second.c)
+		setLevel(t, second.c, network.SharedLevel)
 		if _, err := second.c.ImportDevices(t.Context(), &admin.DeviceImport{Network: second.id, File: table.Bytes()}); err != nil {
 			t.Fatal(err)
 		}

@@ -122,6 +122,7 @@ func drawSample(t *rapid.T) *sample {
 			Addresses: mustRead(t, someOf(t, "addresses", fmt.Sprint("10.1.0.", hosts[i]), fmt.Sprint("fd00::", hosts[i])), admin.ParseIP),
 			Tags:      someOf(t, "tags", tags...), Capabilities: someOf[uint32](t, "capabilities", 7, 8, 99), Extra: drawExtra(t),
 			Note: awkwardText(t, "note"), WatchSeconds: rapid.SampledFrom([]uint32{0, 180, 200, 86400}).Draw(t, "watch"),
+			SharedAddresses: mustRead(t, someOf(t, "shared addresses", "10.1.0.200", "fd00::200"), admin.ParseIP),
 		}}
 		if flip("identity") {
 			d.Identity = (&vl1.Identity{Address: a, Key: vl1.PublicKey{1, byte(i)}}).String()

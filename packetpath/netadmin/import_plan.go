@@ -78,6 +78,9 @@ func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, err
 	}
 	e.setSwitches(old)
 	e.setNoteAndWatch(old)
+	if row.SharedIPs != nil && !slices.Equal(row.SharedIPs, old.Shared) {
+		e.Set, e.To.Shared = e.Set|network.DeviceShared, row.SharedIPs
+	}
 	p.setOwner(&e, old)
 	err := errors.Join(p.setAccess(&e, old), p.setAddresses(&e, old), p.setTags(&e, old), p.setCapabilities(&e, old), e.pin(old))
 	err = errors.Join(err, cmp.Or(admin.CheckValue(&admin.DeviceSettings{Name: e.To.Name, Note: e.To.Note}, nil), e.To.Check()))

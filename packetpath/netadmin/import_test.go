@@ -88,12 +88,13 @@ func (l *importLab) device(a vl1.Address) *network.Device {
 }
 
 func TestImportAndExport(t *testing.T) {
-	const table = `address,name,ip,authorized,tags,capabilities,bridge,no_auto_assign,owner,note,watch
-'0012345678,'=cmd,10.1.0.5,yes,team=shop,admin,yes,no,,,
-1000000002,old,,no,,,no,no,,,
-1000000003,new,10.1.0.6,waiting,team=lab,,no,yes,,,
+	const table = `address,name,ip,authorized,tags,capabilities,bridge,no_auto_assign,owner,note,watch,shared_ip
+'0012345678,'=cmd,10.1.0.5,yes,team=shop,admin,yes,no,,,,10.1.0.100
+1000000002,old,,no,,,no,no,,,,
+1000000003,new,10.1.0.6,waiting,team=lab,,no,yes,,,,10.1.0.100
 `
 	l := newImportLab(t, "10.1.0.0/24")
+	setLevel(t, l.c, network.SharedLevel)
 	index := l.c.view.State().Index
 	preview, err := l.c.ImportDevices(t.Context(), &admin.DeviceImport{Network: l.id, DryRun: true, File: []byte(table)})
 	if err != nil || l.c.view.State().Index != index {

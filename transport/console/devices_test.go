@@ -47,7 +47,7 @@ func TestSelection(t *testing.T) {
 	c := browser(t, web, l, admin.ConsoleNetworks)
 	const selected = "&device=8056c2e21c000001-1000000001&device=8056c2e21c000002-1000000001"
 	for form, want := range map[string]string{ // with a leading !, the field that the page marks
-		"do=edit&owner=Ann&tags=staff":          "1 [owner add]Ann&{[] [{1 1}] []} 0 0; 2 [owner add]Ann&{[] [{1 2}] []} 0 0",
+		"do=edit&owner=Ann&tags=staff":          "1 [owner add]Ann&{[] [{1 1}] [] []} 0 0; 2 [owner add]Ann&{[] [{1 2}] [] []} 0 0",
 		"do=edit&owner=nobody&tags=none":        "1 [owner tags]<nil> 0 0; 2 [owner tags]<nil> 0 0",
 		"do=edit&for=1 day&watch=10 minutes":    "1 [for_seconds watch_seconds]<nil> 86400 600; 2 [for_seconds watch_seconds]<nil> 86400 600",
 		"do=refuse 8056c2e21c000002-1000000002": "2 [authorized]<nil> 0 0",

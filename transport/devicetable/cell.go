@@ -91,6 +91,14 @@ func checkName(name string, lossy bool) error {
 	return nil
 }
 
+// parseSharedIPs reads the cell for [Row.SharedIPs].
+func parseSharedIPs(cell string) ([]netip.Addr, error) {
+	if strings.EqualFold(cell, "none") {
+		return []netip.Addr{}, nil
+	}
+	return appendIPs(nil, cell)
+}
+
 // appendIPs reads a list of IP addresses. A prefix length is dropped, because the routes of the network decide it.
 func appendIPs(ips []netip.Addr, cell string) ([]netip.Addr, error) {
 	if strings.EqualFold(cell, "auto") || strings.EqualFold(cell, "dhcp") {

@@ -13,6 +13,8 @@ type Row struct {
 	Address vl1.Address
 	Name    string
 	IPs     []netip.Addr
+	// SharedIPs are held in turns with other devices. It is empty but not nil if the cell says none.
+	SharedIPs []netip.Addr
 	// Identity is the only one that may use the address. Tables from ZeroTier Central have it.
 	Identity *vl1.Identity
 	// Tags and Capabilities stay text, because only the rules of a network give them a meaning.
@@ -43,6 +45,7 @@ const (
 	columnOwner
 	columnNote
 	columnWatch
+	columnSharedIP
 	columnKinds
 )
 
@@ -71,13 +74,14 @@ var titles = [columnKinds][]string{
 	columnOwner:        {"owner", "owneremail"},
 	columnNote:         {"note", "notes", "description", "comment", "comments", "remark", "remarks"},
 	columnWatch:        {"watch"},
+	columnSharedIP:     {"sharedip", "sharedips", "sharedaddresses"},
 }
 
 // written are the headers of the columns that [Writer] writes.
 var written = [columnKinds]string{
 	columnAddress: "address", columnName: "name", columnIP: "ip", columnAuthorized: "authorized",
 	columnTags: "tags", columnCapabilities: "capabilities", columnBridge: "bridge", columnNoAutoAssign: "no_auto_assign",
-	columnOwner: "owner", columnNote: "note", columnWatch: "watch",
+	columnOwner: "owner", columnNote: "note", columnWatch: "watch", columnSharedIP: "shared_ip",
 }
 
 // switchColumn connects a column of yes and no with its setting.

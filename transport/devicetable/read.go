@@ -311,6 +311,9 @@ func (r *reader) row(rec record) (row Row, err error) {
 	}
 	row.Tags, row.Capabilities = unprotect(h.cell(rec.cells, columnTags)), unprotect(h.cell(rec.cells, columnCapabilities))
 	r.readInventory(&row, rec.cells)
+	shared, wrong := parseSharedIPs(h.cell(rec.cells, columnSharedIP))
+	note(wrong)
+	row.SharedIPs = shared
 	access, wrong := parseAccess(h.cell(rec.cells, columnAuthorized))
 	note(wrong)
 	row.Authorized = access

@@ -4,6 +4,7 @@ import (
 	"encoding/csv"
 	"fmt"
 	"io"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -31,19 +32,23 @@ func (w *Writer) Write(d *admin.Device) error {
 	if d.Waiting || d.Prepared {
 		authorized = waiting
 	}
-	ips := make([]string, len(d.Addresses))
-	for i, ip := range d.Addresses {
-		ips[i] = ip.String()
-	}
 	cells := []string{
-		protectAddress(d.Address.String()), protect(trim(d.Name)), strings.Join(ips, " "), authorized,
+		protectAddress(d.Address.String()), protect(trim(d.Name)), ipsText(d.Addresses), authorized,
 		protect(TagsText(w.network, d.Tags)), protect(CapabilitiesText(w.network, d.Capabilities)),
 	}
 	for _, s := range switches {
 		cells = append(cells, yesNo(*s.setting(&d.DeviceSettings)))
 	}
-	cells = append(cells, protect(d.Owner), protect(CleanNote(d.Note)), admin.SecondsText(d.WatchSeconds))
+	cells = append(cells, protect(d.Owner), protect(CleanNote(d.Note)), admin.SecondsText(d.WatchSeconds), ipsText(d.SharedAddresses))
 	return w.csv.Write(cells)
+}
+
+func ipsText(ips []netip.Addr) string {
+	texts := make([]string, len(ips))
+	for i, ip := range ips {
+		texts[i] = ip.String()
+	}
+	return strings.Join(texts, " ")
 }
 
 // Flush writes the buffered rows.

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/transport/join"
 )
 
-// usualPort is the port of an entry of endpoints_by_name that has none.
+// usualPort is proposed for an entry of endpoints_by_name that has no port.
 const usualPort = 9993
 
 // ownEndpoints returns the endpoints that endpoints_by_name has for this member, or else those of the setting endpoints.

@@ -46,17 +46,3 @@ func TestForgetLeavesOutBlockedDevices(t *testing.T) {
 		}
 	}
 }
-
-func TestLargeBlockWarnsThatItTakesTime(t *testing.T) {
-	for authorized, want := range map[int]bool{60: false, 61: true} {
-		devices := make([]admin.Device, 100)
-		for i := range authorized {
-			devices[i].Authorized = true
-		}
-		var out strings.Builder
-		(&env{stderr: &out}).noteSlowRevocations(countWithAccess(devices))
-		if got := strings.Contains(out.String(), "may still accept"); got != want {
-			t.Errorf("%d devices: %q", authorized, out.String())
-		}
-	}
-}

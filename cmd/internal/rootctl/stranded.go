@@ -71,12 +71,13 @@ func withoutText(dropped []netip.AddrPort) string {
 // parseDropped reads addresses and endpoints. An address stands for all its ports, and gets the port 0.
 func parseDropped(texts []string) (all []netip.AddrPort, err error) {
 	for _, text := range texts {
+		if address, err := netip.ParseAddr(strings.Trim(text, " []")); err == nil {
+			all = append(all, netip.AddrPortFrom(address, 0))
+			continue
+		}
 		endpoint, err := input.AddrPort(text, defaultPort)
 		if err != nil {
 			return nil, usageError("--without: %v", err)
-		}
-		if other, _ := input.AddrPort(text, defaultPort+1); other != endpoint { // the text has no port
-			endpoint = netip.AddrPortFrom(endpoint.Addr(), 0)
 		}
 		all = append(all, endpoint)
 	}

@@ -287,3 +287,22 @@ func TestLostRightIsOverwritten(t *testing.T) {
 		t.Errorf("with all rights %v, without %v", had, has)
 	}
 }
+
+// TestSixPlaneRange: a device sends from the whole /80 that 6PLANE gives it, and not from that of another.
+func TestSixPlaneRange(t *testing.T) {
+	const id vl2.NetworkID = 0x8056c2e21c000001
+	c := &model.Case{Devices: []model.Device{{Name: "docker"}, {Name: "nas"}, {Name: "other"}}}
+	c.Sentences = []model.Sentence{{From: []string{"docker"}, To: []string{"nas"}, On: []model.Ports{{Protocol: "icmp"}}}}
+	n := modelNetwork(c)
+	n.AddComputed(id, false, true)
+	rules, _ := resolve(t, c.Text(), n).RulesOf(modelDevices(c, n)[0])
+	w := &world{rules: map[int][]vl2.Rule{0: rules}}
+	for owner, want := range map[int]bool{0: true, 2: false} {
+		p := &model.Packet{From: 0, To: 1, Kind: model.Ping}
+		container := id.SixPlane(addressOf(owner)).Addr().Next()
+		p.Source, p.Destination = netip.AddrPortFrom(container, 0), netip.AddrPortFrom(id.SixPlane(addressOf(1)).Addr(), 0)
+		if got := w.sends(p, frameOf(p, nil), false); got != want {
+			t.Errorf("it sends from %s: %t", container, got)
+		}
+	}
+}
