@@ -14,10 +14,10 @@ const (
 )
 
 // ParseSeconds reads a length of time, such as 90m, 8h, 30d, "1 day" or "2 hours 30 minutes". An empty text, 0 and "never" are 0.
-// It refuses 6M and the like, which can mean minutes or months.
-func ParseSeconds(text string) (uint32, error) { return parseSeconds(text, human.ParseDuration) }
+// It reads 6M as minutes. Where a person may mean months, warn or refuse if [human.ParseDuration] finds the text ambiguous.
+func ParseSeconds(text string) (uint32, error) { return ParseShortSeconds(text) }
 
-// ParseShortSeconds is [ParseSeconds] for a time that nobody gives in months, such as that of a watch. So 5M is five minutes.
+// ParseShortSeconds is [ParseSeconds] for a time that nobody gives in months, such as that of a watch. So 5M needs no warning.
 func ParseShortSeconds(text string) (uint32, error) {
 	return parseSeconds(text, human.ParseShortDuration)
 }
@@ -37,11 +37,11 @@ func parseSeconds(text string, parse func(string) (time.Duration, error)) (uint3
 }
 
 // ParseAccessEnd returns the seconds until an access ends. It reads what [ParseSeconds] reads, a date such as 2027-03-31, which includes
-// that day, and a time such as "2027-03-31 18:00". Without a zone, these are in the zone of now.
+// that day, and a time such as "2027-03-31 18:00". Without a zone, these are in the zone of now. It refuses 6M and the like.
 func ParseAccessEnd(text string, now time.Time) (uint32, error) {
 	end, isDate := human.ParseEnd(text, now.Location())
 	if !isDate {
-		return ParseSeconds(text)
+		return parseSeconds(text, human.ParseDuration)
 	}
 	left := end.Sub(now)
 	if left < time.Second || left > longestTime {

@@ -34,7 +34,7 @@ func readDeviceSearch(query url.Values, search *admin.DeviceSearch) error {
 			*field = strings.TrimSpace(query.Get(name))
 		}
 	}
-	seconds, err := admin.ParseSeconds(query.Get("offline-for"))
+	seconds, err := parseSeconds(query.Get("offline-for"))
 	if err != nil {
 		return badInput(err)
 	}

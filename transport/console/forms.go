@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/human"
 )
 
 // inputError is invalid input in a form. It unwraps to the answer for the browser, and to its cause.
@@ -72,8 +73,16 @@ func readNumber(form url.Values, field, what string, bits int) (uint64, error) {
 	return number, nil
 }
 
+// parseSeconds refuses 6M and the like, because a form cannot warn of a value that it has saved.
+func parseSeconds(text string) (uint32, error) {
+	if _, err := human.ParseDuration(text); errors.Is(err, human.ErrAmbiguous) {
+		return 0, err
+	}
+	return admin.ParseSeconds(text)
+}
+
 func readSeconds(form url.Values, field string) (uint32, error) {
-	seconds, err := admin.ParseSeconds(form.Get(field))
+	seconds, err := parseSeconds(form.Get(field))
 	return seconds, inField(field, err)
 }
 

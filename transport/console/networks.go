@@ -208,7 +208,7 @@ func readAdvanced(f url.Values, n *admin.Network, c *admin.Change) (err error) {
 }
 
 func isPresentWindow(n *admin.Network, text string) bool {
-	seconds, err := admin.ParseSeconds(text)
+	seconds, err := parseSeconds(text)
 	return err == nil && seconds == n.CertificateWindowSeconds
 }
 

@@ -3,7 +3,6 @@ package rootctl
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"strings"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
-	"github.com/rootd/rootd/transport/human"
 )
 
 func newChanges(e *env) *cobra.Command {
@@ -33,7 +31,7 @@ func newChanges(e *env) *cobra.Command {
 				r, err := e.findChange(cmd.Context(), args[0])
 				return e.print(r, err, func() { e.printChange(r) })
 			}
-			if q.WithinSeconds, err = secondsSince(since, e.now()); err != nil {
+			if q.WithinSeconds, err = secondsSince(e.inMinutes("since", since), e.now()); err != nil {
 				return err
 			}
 			q.Limit = cmp.Or(int(min(limit, math.MaxInt32)), math.MaxInt32)
@@ -107,9 +105,6 @@ func secondsSince(text string, now time.Time) (int, error) {
 	words := strings.ToUpper(strings.Join(strings.Fields(text), " "))
 	if words == "" {
 		return 0, nil
-	}
-	if _, err := human.ParseDuration(text); errors.Is(err, human.ErrAmbiguous) {
-		return 0, usageError("--since %v", err)
 	}
 	for _, phrase := range []string{words, words + " AGO", words + " 00:00"} { // a day begins at midnight
 		if at, ok := readMoment(phrase, now); ok && at.Before(now) {

@@ -11,6 +11,7 @@ import (
 
 func TestEveryDurationFlagTakesDays(t *testing.T) {
 	found := 0
+	var stderr strings.Builder
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -25,18 +26,31 @@ func TestEveryDurationFlagTakesDays(t *testing.T) {
 					t.Errorf("%s --%s: %s is %s, %v; %s is %s, %v", c.CommandPath(), f.Name, text, got, err, same, f.Value, sameErr)
 				}
 			}
-			_, isShort := f.Value.(*shortSecondsFlag)
-			if err := f.Value.Set("1M"); (err == nil) != isShort {
-				t.Errorf("%s --%s 1M: %v", c.CommandPath(), f.Name, err)
-			}
+			checkCapitalM(t, c, f, &stderr)
 		})
 		for _, child := range c.Commands() {
 			walk(child)
 		}
 	}
-	walk(newRoot(&env{getenv: func(string) string { return "" }, now: time.Now}))
+	walk(newRoot(&env{getenv: func(string) string { return "" }, now: time.Now, stderr: &stderr}))
 	if found < 20 {
 		t.Errorf("only %d flags take a duration", found)
+	}
+}
+
+// checkCapitalM checks that a flag takes 10M for minutes if a release did, and warns unless nobody can mean months. Others refuse it.
+func checkCapitalM(t *testing.T, c *cobra.Command, f *pflag.Flag, stderr *strings.Builder) {
+	t.Helper()
+	_, isShort := f.Value.(*shortSecondsFlag)
+	_, refuses := f.Value.(*durationFlag)
+	stderr.Reset()
+	err := f.Value.Set("10M")
+	got := f.Value.String()
+	if (err != nil) != refuses || (err == nil && (f.Value.Set("10m") != nil || got != f.Value.String())) {
+		t.Errorf("%s --%s 10M: %s, %v", c.CommandPath(), f.Name, got, err)
+	}
+	if warns := strings.Contains(stderr.String(), "warning: --"+f.Name+" is read as minutes"); warns != (!isShort && !refuses) {
+		t.Errorf("%s --%s 10M prints %q", c.CommandPath(), f.Name, stderr)
 	}
 }
 
@@ -53,8 +67,11 @@ func TestAccessEndsAtADate(t *testing.T) {
 	}
 }
 
-func TestSinceRefusesAmbiguousMonths(t *testing.T) {
-	if _, err := secondsSince("6M", time.Now()); err == nil || !strings.Contains(err.Error(), "minutes or months") {
-		t.Errorf("--since 6M: %v", err)
+func TestSinceTakesCapitalMForMinutes(t *testing.T) {
+	var stderr strings.Builder
+	e := &env{stderr: &stderr}
+	got, err := secondsSince(e.inMinutes("since", "5M"), time.Now())
+	if got != 300 || err != nil || !strings.Contains(stderr.String(), "write 5m or 5mo") {
+		t.Errorf("--since 5M: %d s, %v, with %q", got, err, &stderr)
 	}
 }

@@ -262,6 +262,7 @@ func newRoot(e *env) *cobra.Command {
 	root.CompletionOptions.DisableDefaultCmd = true
 	root.SetHelpCommand(newHelp(e))
 	takeArgs(root)
+	e.takeCapitalM(root)
 	if runtime.GOOS == "windows" {
 		refuseCommands(root, notOnWindows, "Windows")
 	}
