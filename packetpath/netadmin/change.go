@@ -19,7 +19,7 @@ import (
 )
 
 // origin is the API that a change comes from. Front ends were written for a controller that checks little, and some crash on an error.
-// So they may deauthorize a device in a public network, and their pools do not follow their routes.
+// So they may give two networks one name and deauthorize a device in a public network, and their pools do not follow their routes.
 type origin bool
 
 const (
@@ -148,7 +148,9 @@ func (svc *Service) create(ctx context.Context, decide decider, change *admin.Ch
 		if err != nil {
 			return nil, err
 		}
-		create.Set |= network.NetworkUniqueName
+		if from == fromOperator {
+			create.Set |= network.NetworkUniqueName
+		}
 		commands := []fsm.Command{create}
 		expected, err := state.Try(&fsm.Batch{Commands: commands}, time.Now())
 		if err == nil {
@@ -291,7 +293,7 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 		basis |= network.NetworkPools
 		poolsFollow(q, n)
 	}
-	if q.Set&network.NetworkName != 0 {
+	if from == fromOperator && q.Set&network.NetworkName != 0 {
 		q.Set |= network.NetworkUniqueName
 	}
 	if from == fromOperator && q.Set&(network.NetworkTags|network.NetworkCapabilities) != 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// What one way refuses, all refuse: no change gives a network a name that could mean another one.
+// Only a front end can give a network a name that could mean another one, because each of its users names their own networks.
 
 // keepNetworkNamesDistinct gives another name to a network whose name the log would refuse to a command. Nobody can choose one for an
 // adoption or a restore, and refusing those would keep the whole network away. Networks that share a name already keep it.

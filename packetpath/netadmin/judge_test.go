@@ -14,15 +14,24 @@ import (
 
 // TestHistories in package admission has the rules in all combinations. These tests have what its model does not know.
 
-func TestNoWayGivesANetworkTheNameOfAnother(t *testing.T) {
+func TestOnlyFrontEndsGiveANetworkTheNameOfAnother(t *testing.T) {
 	c, _ := newAdminAPI(t)
 	home := createHome(t, c, false)
 	named := func(number uint32, name string) admin.Change {
 		id := vl2.MakeNetworkID(c.self.Address, number)
 		return admin.Change{ID: id, Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: name}}
 	}
-	if _, err := NewFrontEnds(c, nil).CreateNetwork(t.Context(), new(named(1, "home"))); !errors.Is(err, admin.ErrRefused) {
-		t.Errorf("a front end creates a second home: %v", err)
+	if _, err := c.CreateNetwork(t.Context(), new(named(10, "home"))); !errors.Is(err, admin.ErrRefused) {
+		t.Errorf("an operator creates a second home: %v", err)
+	}
+	frontEnd := NewFrontEnds(c, nil)
+	for number, name := range map[uint32]string{10: "home", 11: "cabin"} {
+		if n, err := frontEnd.CreateNetwork(t.Context(), new(named(number, name))); err != nil || n.Name != name {
+			t.Errorf("a front end creates %s: %+v, %v", name, n, err)
+		}
+	}
+	if n, err := frontEnd.ChangeNetwork(t.Context(), new(named(11, "home"))); err != nil || n.Name != "home" {
+		t.Errorf("a front end calls a third network home: %+v, %v", n, err)
 	}
 	q := new(admin.NetworksAdoption)
 	for i, name := range []string{"Home", "lab", "lab", "", "", home.ID.String()} {

@@ -153,12 +153,12 @@ func (h *history) judge(s *step, before, now *observation) error {
 	if s.isStale && s.err == nil {
 		return errors.New("a stale page was saved")
 	}
-	var names []string
 	for n := range now.set.Networks() {
-		if slices.Contains(names, strings.ToLower(n.Name)) {
+		old, existed := before.set.Network(n.ID)
+		isNewName := !existed || old.Name != n.Name
+		if isNewName && s.way != guard.FrontEnd && sharesName(now, n) {
 			return errors.New("two networks are called " + n.Name)
 		}
-		names = append(names, strings.ToLower(n.Name))
 		if strings.Contains(n.Policy, idleSentence) {
 			return errors.New("a policy with an exception that does nothing was saved")
 		}
@@ -213,6 +213,15 @@ func (h *history) judgeAdmission(s *step, a vl1.Address, before, now *observatio
 		return errors.New("it is let in without an address, and without a word")
 	}
 	return nil
+}
+
+func sharesName(o *observation, n *network.Entry) bool {
+	for other := range o.set.Networks() {
+		if other.ID != n.ID && strings.EqualFold(other.Name, n.Name) {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *history) judgeRole(s *step, a vl1.Address, before, now *observation) error {
