@@ -72,7 +72,7 @@ func hopConfigOf(n *network.Network, level uint16, to *recipient, root vl1.Addre
 		c.rules = append(c.rules, foreignMACRules(n, served, device, root)...)
 	}
 	if len(to.bindings) > 0 {
-		builder := hopRules{network: n.ID, root: root, routes: to.routes.routes, own: n.Addresses(to.record)}
+		builder := hopRules{network: n, root: root, routes: to.routes.routes, own: n.Addresses(to.record)}
 		c.bindings = builder.of(to.bindings)
 	}
 	return c

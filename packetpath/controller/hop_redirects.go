@@ -67,7 +67,7 @@ func hasAddressAt(offset uint16, ip netip.Addr) vl2.Rule {
 
 // hopRules builds the rules that bind the next hops of one device.
 type hopRules struct {
-	network vl2.NetworkID
+	network *network.Network
 	root    vl1.Address
 	routes  []vl2.Route    // of the configuration
 	own     []netip.Prefix // the addresses of the device
@@ -125,20 +125,20 @@ func questionRules(b *gateway.Binding) []vl2.Rule {
 // packetRules take the packets of a route away from the gateways that are not chosen. They leave alone what goes to other devices, such
 // as the packets of a route that was added by hand.
 func (h *hopRules) packetRules(b *gateway.Binding) (rules []vl2.Rule) {
-	action, others := vl2.Rule{Type: vl2.ActionRedirect, Address: b.Gateway}, b.Others
+	action, others := vl2.Rule{Type: vl2.ActionRedirect, Address: b.Gateway}, b.Others(h.network)
 	switch {
 	case b.Gateway == 0:
 		action = dropFrame
 	case !b.TakesRedirects:
 		return nil
 	case b.Hop.Is6(): // the apps for Android take the sender of an advertisement for its subject
-		others = append(slices.Clip(others), h.root)
+		others = append(others, h.root)
 	}
 	if len(others) == 0 {
 		return nil
 	}
 	for i, a := range others {
-		match := goesToMAC(h.network, a)
+		match := goesToMAC(h.network.ID, a)
 		match.Or = i > 0
 		rules = append(rules, match)
 	}

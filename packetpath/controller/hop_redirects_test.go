@@ -45,10 +45,10 @@ func TestRulesOfANextHop(t *testing.T) {
 	u := newExitUser()
 	u.finalize()
 	routes := append(routesOfText(t, "10.1.0.0/16, 10.1.2.0/24, 172.16.0.0/12 via 10.1.0.2"), vl2.Route{Target: admin.Internet, Via: exitHop})
-	bound := gateway.Binding{Target: admin.Internet, Hop: exitHop, Gateway: chosenExit, Others: []vl1.Address{formerExit}}
+	bound := gateway.Binding{Target: admin.Internet, Hop: exitHop, Gateway: chosenExit}
 	outdated, unbound := bound, bound
 	bound.TakesRedirects = true
-	unbound.Gateway, unbound.Others = 0, []vl1.Address{chosenExit, formerExit}
+	unbound.Gateway = 0
 	for _, c := range []struct {
 		name    string
 		binding gateway.Binding

@@ -31,7 +31,7 @@ func (in *inquiry) routes(device vl1.Address) (all []why.Route) {
 			route.Gateways = in.gatewaysOf(choices[i].Route)
 		}
 		if i := slices.IndexFunc(bindings, func(b gateway.Binding) bool { return b.Target == r.Target && b.TakesRedirects }); i >= 0 {
-			route.Redirected = bindings[i].Others
+			route.Redirected = bindings[i].Others(in.entry.Network)
 		}
 		all = append(all, route)
 	}

@@ -109,8 +109,12 @@ type Binding struct {
 	Gateway vl1.Address // 0: no gateway can be used
 
 	Target         netip.Prefix
-	Others         []vl1.Address // the other gateways to Target
-	TakesRedirects bool          // Gateway is not known to drop the frames that have the MAC of another one
+	TakesRedirects bool // Gateway is not known to drop the frames that have the MAC of another one
+}
+
+// Others returns the other gateways to the target. They are not a field, because programs compare bindings.
+func (b Binding) Others(n *network.Network) []vl1.Address {
+	return slices.DeleteFunc(GatewaysTo(n, b.Target), func(a vl1.Address) bool { return a == b.Gateway })
 }
 
 // Bindings returns the gateways behind the next hops of a device.
@@ -127,7 +131,6 @@ func (c *Chooser) Bindings(n *network.Entry, d *network.Device) (all []Binding) 
 		if !isBound {
 			continue
 		}
-		binding.Others = slices.DeleteFunc(GatewaysTo(n.Network, hop.Target), func(a vl1.Address) bool { return a == binding.Gateway })
 		binding.TakesRedirects = allowsRedirects && !c.Health.Get(Key{n.ID, binding.Gateway}).Failing.Has(CheckRedirect, hop.Target)
 		for _, ip := range hop.Addresses() {
 			binding.Hop = ip
