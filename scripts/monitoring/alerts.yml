@@ -1,7 +1,7 @@
 # Alert rules for Prometheus. docs/monitoring.md says how to load them, and docs/problems.md what to do about each.
 groups:
   - name: rootd
-    # An alert has the severity that rootctl status gives to the problems in its comment.
+    # An alert has at least the severity that rootctl status gives to the problems in its comment.
     rules:
       - alert: RootdUnreachable
         expr: up{job="rootd"} == 0
@@ -126,7 +126,7 @@ groups:
       - alert: RootdSecondClusterDown
         expr: max by (root) (rootd_partner) == 1 unless max by (root) (rootd_partner_up) == 1
         for: 5m
-        labels: {severity: warning} # as second-cluster-down
+        labels: {severity: critical} # as second-cluster-down
         annotations:
           summary: "The second cluster of root {{ $labels.root }} does not answer"
           runbook_url: https://github.com/rootd/rootd/blob/main/docs/problems.md#rootdsecondclusterdown

@@ -23,7 +23,14 @@ func TestProblemsDocument(t *testing.T) {
 	compareFile(t, path, marker, b.String())
 }
 
-// An alert has the severity of its problems. RootdProblem must leave out exactly those, or a problem would fire two alerts, or none.
+// isAtLeast reports whether a severity is as high as another one, which must exist.
+func isAtLeast(severity, other string) bool {
+	ascending := []string{"info", "warning", "critical"}
+	return slices.Contains(ascending, other) && slices.Index(ascending, severity) >= slices.Index(ascending, other)
+}
+
+// An alert has at least the severity of its problems. RootdProblem must leave out exactly those, or a problem would fire two alerts, or
+// none.
 func TestAlertsHaveTheSeveritiesOfTheirProblems(t *testing.T) {
 	rules, err := os.ReadFile("../../../scripts/monitoring/alerts.yml")
 	if err != nil {
@@ -33,7 +40,7 @@ func TestAlertsHaveTheSeveritiesOfTheirProblems(t *testing.T) {
 	for _, m := range regexp.MustCompile(`\{severity: (\w+)\} # as (.*)`).FindAllStringSubmatch(string(rules), -1) {
 		for code := range strings.FieldsSeq(m[2]) {
 			withAlert = append(withAlert, code)
-			if declared := (problem.Problem{Code: code}).Kind().Severity; string(declared) != m[1] {
+			if declared := (problem.Problem{Code: code}).Kind().Severity; !isAtLeast(m[1], string(declared)) {
 				t.Errorf("the alert for %s is %s, but the problem is declared as %q", code, m[1], declared)
 			}
 		}
