@@ -36,7 +36,8 @@ func (b build) program(name string) string { return filepath.Join(b.dir, name) }
 type session struct {
 	builds   []build // this one first; its directory also has the programs that make the load
 	rounds   int
-	dir      string // for the files of the benchmark that runs
+	wanted   []string // figures; a benchmark may leave out the others. nil: all
+	dir      string   // for the files of the benchmark that runs
 	progress io.Writer
 	table    table
 }
@@ -52,7 +53,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	bin := flags.String("bin", "bin", "`directory` of make build")
 	base := flags.String("base", "", "`directory` of another build to compare with")
 	only := flags.String("only", "packets,writes,idle", "`benchmarks` to run, of packets, writes, large, idle, flood and apply")
-	flags.IntVar(&s.rounds, "rounds", 9, "turns of each build; with fewer than 8, no difference counts as beyond the noise")
+	flags.IntVar(&s.rounds, "rounds", 9, "turns of each build; with fewer than 4, no difference counts as beyond the noise")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -68,12 +69,31 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	}
 	var failures []error
 	for _, name := range names {
-		fmt.Fprintf(stderr, "measuring %s\n", name)
-		if err := s.run(ctx, benchmarks[name]); err != nil {
+		if err := s.measure(ctx, name, benchmarks[name]); err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", name, err))
 		}
 	}
 	return errors.Join(append(failures, s.table.print(stdout), s.table.verdict())...)
+}
+
+// measure runs a benchmark. If figures are suspect, it measures these again, with new processes and twice as many rounds.
+func (s *session) measure(ctx context.Context, name string, benchmark func(*session, context.Context) error) error {
+	fmt.Fprintf(s.progress, "measuring %s\n", name)
+	s.table.running = name
+	if err := s.run(ctx, benchmark); err != nil {
+		return err
+	}
+	suspects := s.table.suspects(name)
+	if len(suspects) == 0 {
+		return nil
+	}
+	fmt.Fprintf(s.progress, "measuring again, because this build may be worse in:\n  %s\n", strings.Join(suspects, "\n  "))
+	second := &session{builds: s.builds, rounds: 2 * s.rounds, wanted: suspects, progress: s.progress, table: table{running: name}}
+	if err := second.run(ctx, benchmark); err != nil {
+		return err
+	}
+	s.table.replace(suspects, &second.table)
+	return nil
 }
 
 func (s *session) run(ctx context.Context, benchmark func(*session, context.Context) error) (err error) {

@@ -26,15 +26,19 @@ type row struct {
 	figure
 	subjects []string
 	samples  map[string][]float64 // by subject, in the order of the rounds
+	from     string               // the benchmark
 }
 
 // table collects the samples of all figures.
-type table struct{ rows []*row }
+type table struct {
+	rows    []*row
+	running string // the benchmark that adds samples
+}
 
 func (t *table) add(f figure, subject string, sample float64) {
 	at := slices.IndexFunc(t.rows, func(r *row) bool { return r.figure == f })
 	if at < 0 {
-		at, t.rows = len(t.rows), append(t.rows, &row{figure: f, samples: map[string][]float64{}})
+		at, t.rows = len(t.rows), append(t.rows, &row{figure: f, from: t.running, samples: map[string][]float64{}})
 	}
 	r := t.rows[at]
 	if r.samples[subject] == nil {
@@ -67,6 +71,34 @@ const (
 	leastDifference = 0.05
 	greatestChance  = 0.005
 )
+
+// suspectDifference makes a figure suspect even if some rounds disagree. Single rounds differ by a third, so they often do.
+const suspectDifference = 0.15
+
+// suspects returns the figures of a benchmark in which this build may be worse than the base. Among dozens of figures, chance marks one in
+// many runs, and a process can be slower than its twin for all its life. So only a second measurement decides.
+func (t *table) suspects(benchmark string) (names []string) {
+	for _, r := range t.rows {
+		ratio, verdict := r.compare(baseline)
+		if r.higherIsBetter {
+			ratio = 1 / ratio
+		}
+		if r.from == benchmark && (verdict == "worse" || ratio > 1+suspectDifference) {
+			names = append(names, r.name)
+		}
+	}
+	return names
+}
+
+// replace takes the samples of some figures from another table.
+func (t *table) replace(names []string, from *table) {
+	for i, r := range t.rows {
+		at := slices.IndexFunc(from.rows, func(other *row) bool { return other.figure == r.figure })
+		if at >= 0 && slices.Contains(names, r.name) {
+			t.rows[i] = from.rows[at]
+		}
+	}
+}
 
 // compare returns the ratio of this build to another subject, and "better", "worse" or "". Ratios are taken within each round, because the
 // speed of a shared machine varies.

@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"context"
+	"io"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -43,23 +46,41 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// Two equal builds on a machine whose speed varies by half, between rounds and within them.
-func TestNoiseIsRarelyWorse(t *testing.T) {
-	const runs = 4000
-	random, alarms := rand.New(rand.NewPCG(1, 2)), 0
-	for range runs {
-		var all table
-		for range 9 {
-			machine := 1 + random.Float64()/2
-			for _, subject := range []string{this, baseline} {
-				all.add(figure{name: "ms"}, subject, machine*(1+random.Float64()/2))
+// The machine's speed varies by half, between rounds and within them. Each process is also up to 8 % slower for all its life.
+func TestVerdictOnANoisyMachine(t *testing.T) {
+	const runs, figures = 300, 43
+	random := rand.New(rand.NewPCG(1, 2))
+	failures := func(cost float64) (failed int) {
+		benchmark := func(s *session, _ context.Context) error {
+			for f := range figures {
+				slowness := map[string]float64{this: 1 + 0.08*random.Float64(), baseline: 1 + 0.08*random.Float64()}
+				if f == 0 {
+					slowness[this] *= cost
+				}
+				for range s.rounds {
+					machine := 1 + random.Float64()/2
+					for _, subject := range []string{this, baseline} {
+						s.table.add(figure{name: strconv.Itoa(f)}, subject, slowness[subject]*machine*(1+random.Float64()/2))
+					}
+				}
+			}
+			return nil
+		}
+		for range runs {
+			s := &session{rounds: 9, progress: io.Discard}
+			if err := s.measure(t.Context(), "noise", benchmark); err != nil {
+				t.Fatal(err)
+			}
+			if s.table.verdict() != nil {
+				failed++
 			}
 		}
-		if all.verdict() != nil {
-			alarms++
-		}
+		return failed
 	}
-	if alarms > runs*greatestChance {
-		t.Errorf("%d of %d runs found a difference", alarms, runs)
+	if failed := failures(1); failed > runs*3/100 {
+		t.Errorf("unchanged code fails %d of %d runs", failed, runs)
+	}
+	if failed := failures(4.0 / 3); failed < runs*9/10 {
+		t.Errorf("one figure that costs a third more fails only %d of %d runs", failed, runs)
 	}
 }
