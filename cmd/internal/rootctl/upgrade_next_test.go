@@ -138,32 +138,32 @@ func TestNextVersion(t *testing.T) {
 
 	h.must(0, "upgrade: 4 servers", "upgrade", "--fleet", fleet, "--yes", "--save", "")
 	h.equal("not finalized")
-	h.must(1, "needs 8, the cluster uses 7", at(0, "config", "set", "last_note", "5")...)
-	h.must(0, "feature level 7 -> 8", at(0, "upgrade", "finalize")...)
+	h.must(1, withLevels("needs {next}, the cluster uses {this}"), at(0, "config", "set", "last_note", "5")...)
+	h.must(0, withLevels("feature level {this} -> {next}"), at(0, "upgrade", "finalize")...)
 	n := h.notes(h.notes(0) + 2)
 	h.equal("finalized")
 	h.must(0, "", at(0, "config", "set", "last_note", strconv.Itoa(n+1000))...)
 	h.notes(n + 1000)
 	h.must(1, "the older version cannot serve it", "upgrade", "--fleet", fleet, "--yes", "--rollback", "--save", "")
-	h.must(1, "cannot be lowered", at(0, "config", "set", "feature_level", "7")...)
+	h.must(1, "cannot be lowered", at(0, "config", "set", "feature_level", withLevels("{this}"))...)
 	h.older(at, nextctl)
 }
 
 // mixed checks a cluster in which only m2 runs the next version.
 func (h *operator) mixed(at func(int, ...string) []string, nextctl string) {
 	h.Helper()
-	h.must(0, "next     8", at(0, "upgrade", "status")...)
+	h.must(0, withLevels("next     {next}"), at(0, "upgrade", "status")...)
 	for i := range h.Members { // the old members lack the setting; the new one reports the level that it needs
 		why := `there is no setting "last_note"`
 		if i == 1 {
-			why = "setting last_note needs 8, the cluster uses 7: rootctl upgrade finalize"
+			why = withLevels("setting last_note needs {next}, the cluster uses {this}: rootctl upgrade finalize")
 		}
 		h.must(1, why, at(i, "config", "set", "last_note", "5")...)
-		h.must(1, "understands 7, not 8: upgrade it, or remove it", at(i, "config", "set", "feature_level", "8")...)
+		h.must(1, withLevels("understands {this}, not {next}: upgrade it, or remove it"), at(i, "config", "set", "feature_level", withLevels("{next}"))...)
 		h.must(1, "no higher level is supported by", at(i, "upgrade", "finalize")...)
 	}
 	h.leads("m2")
-	if err := h.Members[1].Process().WaitOutput(h.ctx, "a note entry needs 8, the cluster uses 7: rootctl upgrade finalize"); err != nil {
+	if err := h.Members[1].Process().WaitOutput(h.ctx, withLevels("a note entry needs {next}, the cluster uses {this}: rootctl upgrade finalize")); err != nil {
 		h.Error(err)
 	}
 	h.must(0, "", at(0, "config", "set", "keep_alive", "5h")...)
@@ -213,7 +213,7 @@ func (h *operator) compacted(index uint64) *procs.Member {
 // snapshot. A new machine cannot join.
 func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 	h.Helper()
-	archive := filepath.Join(h.dir, "level7.rootd")
+	archive := filepath.Join(h.dir, "before.rootd")
 	if out, err := exec.CommandContext(h.ctx, nextctl, at(0, "snapshot", "save", archive, "--no-secrets")...).CombinedOutput(); err != nil {
 		h.Fatalf("%v: %s", err, out)
 	}
@@ -246,7 +246,7 @@ func (h *operator) older(at func(int, ...string) []string, nextctl string) {
 	}
 	h.equal("restored")
 	refuses(h.compacted(before.Raft.AppliedIndex))
-	if out, err := h.join(h.Machine("m5"), h.Token(0)); err == nil || !strings.Contains(out.String(), "it supports feature level 7, the cluster uses 8") {
+	if out, err := h.join(h.Machine("m5"), h.Token(0)); err == nil || !strings.Contains(out.String(), withLevels("it supports feature level {this}, the cluster uses {next}")) {
 		h.Errorf("an older machine joins: %v\n%s", err, out)
 	}
 	h.equal("in the end")

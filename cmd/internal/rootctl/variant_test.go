@@ -3,13 +3,16 @@ package rootctl
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
+	"github.com/rootd/rootd/fsm/build"
 )
 
 // variant is a build of rootd from changed sources. The tool chain reads the changed files through an overlay, so the source tree is
@@ -17,12 +20,13 @@ import (
 type variant string
 
 const (
-	// next supports feature level 8, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
+	// next supports one more feature level, which adds the entry kind "note" and the setting "last_note". A leader proposes a note twice a second.
 	// The log refuses notes until the level is in use.
 	next variant = "next"
 	// previous is like the release before virtual networks: it supports feature level 2.
 	previous variant = "previous"
 
+	// These are [faulty] with another version, so that all four are compiled once.
 	crash  variant = "crash"  // exits at the start
 	deaf   variant = "deaf"   // runs normally but does not answer HELLOs
 	forget variant = "forget" // deletes its log at every start
@@ -36,14 +40,15 @@ type edit struct{ file, old, new string }
 
 var variants = map[variant][]edit{
 	next: {
-		{"fsm/build/build.go", "const FeatureLevel = 7\n", "const FeatureLevel = 8\n"},
+		{"fsm/build/build.go", levelLine(build.FeatureLevel), levelLine(nextLevel)},
 
 		{"fsm/note.go", "", note},
-		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn 8\n\t}\n"},
+		{"fsm/feature.go", "func (k Kind) Level() uint16 {\n", "func (k Kind) Level() uint16 {\n\tif k == KindNote {\n\t\treturn " + strconv.Itoa(nextLevel) + "\n\t}\n"},
 		{"fsm/command.go", "return new(Restore) }},\n", "return new(Restore) }},\n\tKindNote: {\"note\", func() Command { return new(Note) }},\n"},
 		{
 			"fsm/settings.go", "\t\tduration(1, \"keep_alive\", ",
-			"\t\tnumber(8, \"last_note\", \"the last note in the log\", func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
+			"\t\tnumber(" + strconv.Itoa(nextLevel) + ", \"last_note\", \"the last note in the log\",\n" +
+				"func(s *Settings) *int { return &s.LastNote }, 0, 0, 1<<30),\n\t\tduration(1, \"keep_alive\", ",
 		},
 		{"fsm/settings.go", "\tFeatureLevel       int\n", "\tFeatureLevel int\n\tLastNote int\n"},
 
@@ -53,7 +58,7 @@ var variants = map[variant][]edit{
 			"\t\t\t\te.logger.Warn(\"note refused\", \"error\", err)\n\t\t\t}\n\t\t}\n\t\tlevel, due := raiseDue(e.view.State())\n"},
 	},
 	previous: {
-		{"fsm/build/build.go", "const FeatureLevel = 7\n", "const FeatureLevel = 2\n"},
+		{"fsm/build/build.go", levelLine(build.FeatureLevel), levelLine(2)},
 		{"fsm/codec.go", "&& int(k) < len(kinds) }", "&& k < KindNetwork }"},
 		{"fsm/persist_read.go", "sr.version > guardedVersion:", "sr.version > snapshotVersion:"},
 	},
@@ -63,17 +68,33 @@ var variants = map[variant][]edit{
 		{"packetpath/root.go", "\ts := &Sockets{}\n", "\ts := &Sockets{}\nif Fault == \"does not start\" {\nreturn nil, errors.New(\"an early bug\")\n}\n"},
 		{"packetpath/frames.go", "\tif w.root.services == nil ||", "\tif Fault == \"no names\" || w.root.services == nil ||"},
 		{"packetpath/inherit.go", "\tvar d importer\n", "\tvar d importer\nif Fault == \"crashes with the log\" {\npanic(\"a late bug\")\n}\n"},
-	},
-	crash: {{"cmd/rootd/main.go", "func main() {\n", "func main() {\n\tpanic(\"a bug\")\n"}},
-	deaf: {
-		{"packetpath/attach.go", "func (w *worker) hello(p vl1.Packet, from origin) {\n", "func (w *worker) hello(p vl1.Packet, from origin) {\n\treturn\n"},
-		{"packetpath/attach.go", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n\treturn\n"},
-	},
-	forget: {
-		{"fsm/cluster/cluster.go", "\tc := &Cluster{o: o}\n", "\t_ = os.RemoveAll(o.Dir.RaftDir())\n\tc := &Cluster{o: o}\n"},
-		{"fsm/cluster/cluster.go", "\t\"net/netip\"\n", "\t\"net/netip\"\n\t\"os\"\n"},
+
+		ifVersion(crash, "cmd/rootd/main.go", "func main() {\n", `panic("a bug")`),
+		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) hello(p vl1.Packet, from origin) {\n", "return"),
+		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n", "return"),
+		ifVersion(forget, "fsm/cluster/cluster.go", "\tc := &Cluster{o: o}\n", "removeAll(o.Dir.RaftDir())"),
+		{"cmd/rootd/version.go", "", "package main\n" + ownVersion},
+		{"packetpath/version.go", "", "package packetpath\n" + ownVersion},
+		{"fsm/cluster/own_version.go", "", "package cluster\n" + ownVersion},
+		{"fsm/cluster/remove_all.go", "", "package cluster\nimport \"os\"\nvar removeAll = os.RemoveAll\n"},
 	},
 }
+
+const nextLevel = build.FeatureLevel + 1
+
+// withLevels replaces {this} and {next} by the feature levels of this version and of [next].
+var withLevels = strings.NewReplacer("{this}", strconv.Itoa(build.FeatureLevel), "{next}", strconv.Itoa(nextLevel)).Replace
+
+func levelLine(level int) string { return fmt.Sprintf("const FeatureLevel = %d\n", level) }
+
+// ifVersion adds a statement after a line. It runs only in the program that has the version of a variant.
+func ifVersion(v variant, file, line, statement string) edit {
+	return edit{file, line, fmt.Sprintf("%sif ownVersion == %q {\n%s\n}\n", line, v, statement)}
+}
+
+const ownVersion = `import "github.com/rootd/rootd/fsm/build"
+var ownVersion = build.Current().Version
+`
 
 const note = `package fsm
 
@@ -184,7 +205,11 @@ func (v variant) build(t *testing.T, program string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	overlay, _ := overlays.LoadOrStore(string(v)+" "+program, v.overlay(t, root))
+	sources := v
+	if variants[v] == nil {
+		sources = faulty
+	}
+	overlay, _ := overlays.LoadOrStore(string(v)+" "+program, sources.overlay(t, root))
 	dir := procs.Build(t, "-overlay="+overlay.(string), "-ldflags=-X=github.com/rootd/rootd/fsm/build.version="+string(v), "../../"+program)
 	return filepath.Join(dir, program)
 }

@@ -2,8 +2,10 @@ package procs
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"math"
 	"os"
@@ -37,6 +39,9 @@ func Build(t TB, args ...string) string {
 	return dir
 }
 
+// keptVariable names a directory in which the tests of all packages share their programs. The Makefile sets it.
+const keptVariable = "ROOTD_TEST_BUILDS"
+
 // programs maps the arguments of a build to its *program. Even with all packages compiled, a build costs seconds.
 var programs sync.Map
 
@@ -63,7 +68,7 @@ func (p *program) place(ctx context.Context, dir string) error {
 	case p.built == nil:
 		err = p.build(ctx, file)
 	case !slices.ContainsFunc(p.files, func(other string) bool { return os.Link(other, file) == nil }):
-		err = p.copyTo(file)
+		err = writeProgram(file, io.NewSectionReader(p.built, 0, math.MaxInt64))
 	}
 	if err != nil {
 		return err
@@ -72,18 +77,65 @@ func (p *program) place(ctx context.Context, dir string) error {
 	return nil
 }
 
-// build uses go build, because go run would not share the compiled command with make build.
+// build uses go build, because go run would not share the compiled command with make build. Go does not link a program again whose
+// file is up to date, so the build begins with the file of an earlier process.
 func (p *program) build(ctx context.Context, file string) error {
+	kept := p.keptFile(filepath.Base(file))
+	_ = copyProgram(file, kept) // without it, the build only takes longer
+	before, _ := os.Stat(file)
 	args := slices.Concat([]string{"build", "-o", file}, p.flags, []string{p.source})
 	out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	p.built, err = os.Open(file)
-	return err
+	if err != nil {
+		return err
+	}
+	if after, err := p.built.Stat(); err == nil && !os.SameFile(before, after) {
+		keep(file, kept)
+	}
+	return nil
 }
 
-func (p *program) copyTo(file string) error {
+// keptFile returns where the last build of this program is kept, or "". Go checks the file, so two builds may share a name.
+func (p *program) keptFile(name string) string {
+	dir := os.Getenv(keptVariable)
+	if dir == "" {
+		return ""
+	}
+	key := crc32.NewIEEE()
+	for _, flag := range p.flags {
+		if strings.HasPrefix(flag, "-overlay=") {
+			flag = "-overlay" // its file has another name in each process
+		}
+		fmt.Fprintln(key, flag)
+	}
+	fmt.Fprintln(key, os.Getenv("GOFLAGS"), os.Getenv("CGO_ENABLED"))
+	return filepath.Join(dir, fmt.Sprintf("%s-%08x", name, key.Sum32()))
+}
+
+// keep replaces the kept file at once, because other processes may be reading it. A failure only costs them time.
+func keep(file, kept string) {
+	if kept == "" || os.MkdirAll(filepath.Dir(kept), 0o755) != nil {
+		return
+	}
+	next := kept + "." + rand.Text()
+	if copyProgram(next, file) != nil || os.Rename(next, kept) != nil {
+		_ = os.Remove(next)
+	}
+}
+
+func copyProgram(to, from string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return writeProgram(to, source)
+}
+
+func writeProgram(file string, content io.Reader) error {
 	// A child that is forked meanwhile would inherit the open file, and nobody can run a file that is open for writing.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
@@ -91,6 +143,6 @@ func (p *program) copyTo(file string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(to, io.NewSectionReader(p.built, 0, math.MaxInt64))
+	_, err = io.Copy(to, content)
 	return errors.Join(err, to.Close())
 }

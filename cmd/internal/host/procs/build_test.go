@@ -1,6 +1,8 @@
 package procs_test
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,5 +22,29 @@ func TestBuildOutlivesTheTestThatBuilt(t *testing.T) {
 				t.Errorf("the program printed %q, %v; want hello", got, err)
 			}
 		})
+	}
+}
+
+// Both builds have one kept file, so the second one begins with a stale program.
+func TestBuildDoesNotTrustAKeptFile(t *testing.T) {
+	kept := t.TempDir()
+	t.Setenv("ROOTD_TEST_BUILDS", kept)
+	for _, greeting := range []string{"first", "second"} {
+		source := filepath.Join(t.TempDir(), "main.go")
+		overlay := filepath.Join(t.TempDir(), "overlay.json")
+		err := errors.Join(
+			os.WriteFile(source, fmt.Appendf(nil, "package main\nfunc main() { print(%q) }\n", greeting), 0o600),
+			os.WriteFile(overlay, fmt.Appendf(nil, `{"Replace": {"testdata/greet/main.go": %q}}`, source), 0o600),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := procs.Build(t, "-overlay="+overlay, "./testdata/greet")
+		if got, err := exec.CommandContext(t.Context(), filepath.Join(dir, "greet")).CombinedOutput(); err != nil || string(got) != greeting {
+			t.Errorf("the program printed %q, %v; want %s", got, err, greeting)
+		}
+		if files, err := os.ReadDir(kept); err != nil || len(files) != 1 {
+			t.Errorf("kept files: %v, %v; want one", files, err)
+		}
 	}
 }
