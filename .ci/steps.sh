@@ -3,7 +3,6 @@
 exec </dev/null
 
 export CI=${CI:-true}
-export CGO_ENABLED=0 GOFLAGS="-mod=readonly -trimpath -gcflags=all=-dwarf=false" # as in the Makefile, so all steps share compiled packages
 
 last_words="" # finish prints them below the summary
 logs=$(mktemp -d)
@@ -57,41 +56,39 @@ tools() {
   fi
 }
 
-# lab ARGUMENT…: runs the lab with models as devices.
-lab() { run_lab faults "$@"; }
-
-# run_lab LAB ARGUMENT…: runs a lab of bin/netns. A machine that cannot run it gets a warning.
-run_lab() {
-  local unsupported=77 rc=0
-  make build || return
-  bin/netns "$@" || rc=$?
-  ((rc == unsupported)) || return "$rc"
-  echo "warning: this machine cannot run the lab, it is skipped"
-}
-
 clean_tree() {
   local changed
   changed=$(git status --porcelain)
   [[ -z $changed ]] || { echo "the checks changed the tree:" && echo "$changed" && return 1; }
 }
 
+# minutes SECONDS: prints them as minutes, with one decimal.
+minutes() {
+  local tenths=$((($1 + 3) / 6))
+  echo "$((tenths / 10)).$((tenths % 10))"
+}
+
 # finish NAME: prints the summary, and exits with 1 if a step failed.
 finish() {
-  local name seconds result steps=0 failed=()
-  printf '\n%-20s %8s  %s\n' STEP SECONDS RESULT
+  local name seconds result steps=0 failed=() slow=() most_minutes=20
+  printf '\n%-20s %8s  %s\n' STEP MINUTES RESULT
   while IFS=$'\t' read -r name seconds result; do
-    printf '%-20s %8d  %s\n' "$name" "$seconds" "$result"
+    printf '%-20s %8s  %s\n' "$name" "$(minutes "$seconds")" "$result"
+    ((seconds <= most_minutes * 60)) || slow+=("$name")
     steps=$((steps + 1))
     [[ $result == ok* ]] || failed+=("$name")
   done <"$logs/results"
 
   # What failed stands at the end, too: logs are often cut in the middle.
-  local causes='^not formatted|^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
+  local causes='^not formatted|^bench: |^- (\./|package )|^ *--- FAIL|^ *[[:alnum:]_./-]+\.go:[0-9]+:|DATA RACE|^panic:|^fatal error:'
   causes+='|^SIG[A-Z]+:|^goleak:|^FAIL[[:space:]]|^Vulnerability #|^cannot |^seed [0-9]+:|^netns: '
   for name in "${failed[@]}"; do
     printf '\n=== %s failed\n%s\n' "$name" "$(grep -E -A 3 "$causes" "$logs/$name" | grep -v 'level=' | cut -c 1-400 | head -n 60)"
   done
+  for name in "${slow[@]}"; do
+    printf '\nwarning: %s took more than %d minutes; make it faster, or split it in .ci/long\n' "$name" "$most_minutes"
+  done
   [[ -z $last_words ]] || printf '\n%s\n' "$last_words"
-  printf '\n%s: %d steps, %d failing, %d s\n' "$1" "$steps" "${#failed[@]}" "$SECONDS"
+  printf '\n%s: %d steps, %d failing, %s minutes\n' "$1" "$steps" "${#failed[@]}" "$(minutes "$SECONDS")"
   exit $((${#failed[@]} > 0))
 }

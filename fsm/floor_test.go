@@ -95,12 +95,12 @@ func middle(v []float64) float64 {
 }
 
 // TestLookupFloor compares looking up a random peer, and deciding where it belongs, with the read of a random cache line in C:
-// `make lookups PEERS=10000000`. Both use 2 MiB pages if the system has them. The time of a read depends on the size of the memory, so C
+// `make long NAME=lookups PEERS=10000000`. Both use 2 MiB pages if the system has them. The time of a read depends on the size of the memory, so C
 // uses two sizes: that of the table's slots, and one cache line per peer, which is the minimum for any table.
 func TestLookupFloor(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_LOOKUP_PEERS"))
 	if err != nil {
-		t.Skip("ROOTD_LOOKUP_PEERS is not set: make lookups")
+		t.Skip("ROOTD_LOOKUP_PEERS is not set: make long NAME=lookups")
 	}
 	tab := bigTable(t, peers)
 	d := newDecider(tab, peers)
@@ -267,12 +267,12 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestRestoreFloor compares a restore with reading, checking and storing the same snapshot in C: `make restores PEERS=10000000`.
+// TestRestoreFloor compares a restore with reading, checking and storing the same snapshot in C: `make long NAME=restores PEERS=10000000`.
 // ROOTD_SCALE_STATE names where the snapshot is kept for the next run.
 func TestRestoreFloor(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_RESTORE_FLOOR"))
 	if err != nil {
-		t.Skip("ROOTD_RESTORE_FLOOR is not set: make restores")
+		t.Skip("ROOTD_RESTORE_FLOOR is not set: make long NAME=restores")
 	}
 	path := os.Getenv("ROOTD_SCALE_STATE")
 	if path == "" {

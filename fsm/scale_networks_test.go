@@ -17,11 +17,11 @@ import (
 )
 
 // TestNetworksScale measures 10,000 networks with ROOTD_SCALE_DEVICES devices, a tenth of them in one network:
-// `make scale-networks DEVICES=1000000`.
+// `make long NAME=scale-networks DEVICES=1000000`.
 func TestNetworksScale(t *testing.T) {
 	devices, err := strconv.Atoi(os.Getenv("ROOTD_SCALE_DEVICES"))
 	if err != nil {
-		t.Skip("ROOTD_SCALE_DEVICES is not set: make scale-networks")
+		t.Skip("ROOTD_SCALE_DEVICES is not set: make long NAME=scale-networks")
 	}
 	m := newMachine(t)
 	m.must(&fsm.Set{Key: "feature_level", Value: "3"})

@@ -24,13 +24,13 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// TestScale measures snapshots of ROOTD_SCALE_PEERS peers: `make scale PEERS=10000000`. Meanwhile one goroutine
+// TestScale measures snapshots of ROOTD_SCALE_PEERS peers: `make long NAME=scale PEERS=10000000`. Meanwhile one goroutine
 // applies changes, as the log does. Another one looks up peers, as a packet worker does. Its longest lookup is the time that
 // a packet would have waited.
 func TestScale(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_SCALE_PEERS"))
 	if err != nil {
-		t.Skip("ROOTD_SCALE_PEERS is not set: make scale")
+		t.Skip("ROOTD_SCALE_PEERS is not set: make long NAME=scale")
 	}
 	ballast := make([]byte, 64<<20) // the other memory of a real member; without it the collector would run all the time
 	defer runtime.KeepAlive(&ballast)

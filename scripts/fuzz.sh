@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# fuzz.sh TIME [PACKAGE…]: fuzzes each target of the packages for TIME (30s, or 1000x). Run by `make fuzz`.
+# fuzz.sh TIME WORKERS [PACKAGE…]: fuzzes each target of the packages for TIME (30s, or 1000x). Run by `make long NAME=fuzz`.
 # A failing input is written to the package's testdata/fuzz, where `make test` replays it.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 GO=${GO:-go}
-fuzztime=$1
-shift
+fuzztime=$1 workers=$2
+shift 2
 # Go minimizes each input that reaches new code, by default for up to a minute. A short run would end before it tries the next input.
 minimize=10x
 
@@ -18,7 +18,7 @@ output=$scratch/output
 # The test program is kept, so that Go links it once for all targets of a package. make lint runs vet.
 run_target() {
   "$GO" test -vet=off -ldflags '-s -w' -o "$scratch/fuzz.test" \
-    -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
+    -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -parallel "$workers" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
 }
 
 # Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays

@@ -7,9 +7,12 @@ GO=${GO:-go}
 GOFUMPT=mvdan.cc/gofumpt@v0.12.0
 GOLANGCI=github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 
+# The linters compute much, so they keep the inlining that make lint turns off.
+run=("$GO" run -gcflags=all=-dwarf=false)
+
 failed=0
 
-unformatted=$(git ls-files --cached --others --exclude-standard '*.go' | xargs -r "$GO" run "$GOFUMPT" -l)
+unformatted=$(git ls-files --cached --others --exclude-standard '*.go' | xargs -r "${run[@]}" "$GOFUMPT" -l)
 if [[ -n $unformatted ]]; then
   echo "not formatted (run: $GO run $GOFUMPT -w FILE…):"
   echo "$unformatted"
@@ -18,6 +21,6 @@ fi
 
 "$GO" run ./scripts/newcode || failed=1
 "$GO" vet ./... || failed=1
-"$GO" run "$GOLANGCI" run --timeout 10m ./... || failed=1
+"${run[@]}" "$GOLANGCI" run --timeout 10m ./... || failed=1
 
 exit "$failed"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# vulnerabilities.sh [PACKAGE…]: fails if the code calls something with a known vulnerability. Run by `make vulnerabilities`.
+# vulnerabilities.sh [PACKAGE…]: fails if the code calls something with a known vulnerability. Run by `make long NAME=vulnerabilities`.
 # VULNDB is the URL of another database. An unreachable database is a warning, or an error with VULNDB_REQUIRED=1.
 set -euo pipefail
 cd "$(dirname "$0")/.."

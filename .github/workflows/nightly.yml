@@ -25,7 +25,7 @@ jobs:
     name: ${{ matrix.part }}
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: 200
+    timeout-minutes: 75
     strategy:
       fail-fast: false
       matrix:
@@ -39,7 +39,7 @@ jobs:
         with:
           go-version-file: go.mod
       - name: Get ZeroTier's released client
-        if: matrix.part == 'e2e' || matrix.part == 'compare' || matrix.part == 'timed' || matrix.part == 'upgrade'
+        if: contains(fromJSON('["e2e", "e2e-gateways", "lab", "compare", "bulk", "release", "timed"]'), matrix.part)
         run: |
           program=$(.ci/zerotier "$RUNNER_TEMP/zerotier")
           echo "ROOTD_ZEROTIER_ONE=$program" >>"$GITHUB_ENV"

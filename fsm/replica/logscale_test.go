@@ -16,7 +16,7 @@ import (
 )
 
 // TestLogThroughput measures the commit rate of a cluster of three. It alternates with a cluster that keeps its log in memory. Run it with
-// make bench-log.
+// make long NAME=bench-log.
 func TestLogThroughput(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("ROOTD_LOG_ROUNDS"))
 	if rounds < 1 {

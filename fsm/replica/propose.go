@@ -113,7 +113,7 @@ func ask[F raft.Future](ctx context.Context, r *Replica, needs need, begin func(
 	go func() {
 		f := begin(now.node)
 		// begin has woken Raft, and Go would run it next. A new goroutine takes that turn, so other callers that are ready get their
-		// entries into the same write. With 64 callers, the log is a third slower without it (make bench-log).
+		// entries into the same write. With 64 callers, the log is a third slower without it (make long NAME=bench-log).
 		go func() {
 			defer now.calls.Add(-1)
 			answers <- answer{f, f.Error()}

@@ -20,7 +20,7 @@ const withoutLength = `{"sent": [{"type": "MATCH_IPV6_SOURCE", "ip": "fd00::1"},
 	`"reference": [{"type": "MATCH_IPV4_SOURCE", "ip": "10.9.0.1/0"}, {"type": "ACTION_ACCEPT"}]}`
 
 // TestDamagedRulesNeverPassMore sends rules with a mistake. They are refused, or let no frame pass that is dropped under the rules that
-// ZeroTier's controller stored for them. make rulelab records the file.
+// ZeroTier's controller stored for them. make long NAME=rules records the file.
 func TestDamagedRulesNeverPassMore(t *testing.T) {
 	b, err := os.ReadFile("testdata/damaged.jsonl")
 	if err != nil {

@@ -53,7 +53,7 @@ func end(err error) {
 	os.Exit(0)
 }
 
-// kills is how often a restore is killed. `make kill-restore` sets the variable to 200.
+// kills is how often a restore is killed. `make long NAME=kill-restore` sets the variable to 200.
 func kills(t *testing.T) int {
 	t.Helper()
 	if n, err := strconv.Atoi(os.Getenv("ROOTD_KILLS")); err == nil {

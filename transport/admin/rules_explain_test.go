@@ -10,7 +10,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// TestExplainAgreesWithClients replays what real clients did with random rules. make rulelab records the file, and describes its fields.
+// TestExplainAgreesWithClients replays what real clients did with random rules. make long NAME=rules records the file, and describes its fields.
 func TestExplainAgreesWithClients(t *testing.T) {
 	b, err := os.ReadFile("testdata/verdicts.jsonl")
 	if err != nil {

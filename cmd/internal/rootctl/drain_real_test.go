@@ -118,7 +118,7 @@ func total(n map[string]int) int { return n["m1"] + n["m2"] + n["m3"] }
 // TestDrain drains members of a cluster of real processes with clients. It includes mistakes that an operator might make.
 func TestDrain(t *testing.T) {
 	if os.Getenv(drainVariable) == "" {
-		t.Skip("a real cluster with 50 clients: run it with " + drainVariable + "=1, or make drain")
+		t.Skip("a real cluster with 50 clients: run it with " + drainVariable + "=1, or make long NAME=timed")
 	}
 	d := &drains{newRealCluster(t, 3, 10*time.Minute)}
 	d.WaitNames("m1", "m2", "m3")

@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// killsVariable sets how often the test kills rootctl join; see make soak-join.
+// killsVariable sets how often the test kills rootctl join; see make long NAME=soak-join.
 const killsVariable = "ROOTD_JOIN_KILLS"
 
 // realCluster is a cluster whose machines join with the real rootctl.

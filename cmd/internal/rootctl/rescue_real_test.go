@@ -20,7 +20,7 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 )
 
-// Variables of make rescue: the number of clients, and how long to wait for clients when failover is off.
+// Variables of make long NAME=rescue: the number of clients, and how long to wait for clients when failover is off.
 const (
 	rescueClientsVariable = "ROOTD_RESCUE_CLIENTS"
 	rescueAloneVariable   = "ROOTD_RESCUE_ALONE"
@@ -265,7 +265,7 @@ func TestRescueForReal(t *testing.T) {
 	}
 	text := os.Getenv(rescueClientsVariable)
 	if text == "" {
-		t.Skip("needs an idle machine: run make rescue; the failover tests in virtual time always run")
+		t.Skip("needs an idle machine: run make long NAME=rescue; the failover tests in virtual time always run")
 	}
 	clients, err := strconv.Atoi(text)
 	if err != nil {

@@ -27,7 +27,7 @@ import (
 	"github.com/rootd/rootd/transport/wait"
 )
 
-// See make soak-turns.
+// See make long NAME=upgrades.
 var (
 	turnRounds  = flag.Int("turns.rounds", 1, "upgrades and rollbacks in each cluster of TestTurnsLoseNothing")
 	turnClients = flag.Int("turns.clients", 40, "simulated clients that relay during turns")

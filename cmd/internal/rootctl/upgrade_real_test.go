@@ -21,7 +21,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// rollKillsVariable sets how often the test kills a rolling restart; see make soak-upgrade.
+// rollKillsVariable sets how often the test kills a rolling restart; see make long NAME=soak-restart.
 const rollKillsVariable = "ROOTD_UPGRADE_KILLS"
 
 // operator executes the commands of a fleet file. Each command writes the member's name and the action to a file in dir, and waits until

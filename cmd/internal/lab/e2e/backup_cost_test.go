@@ -31,11 +31,11 @@ func (m *meter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.next.ServeHTTP(w, r)
 }
 
-// TestBackupCost measures backups of a member with many peers, and a tenth as many devices: make scale-backups.
+// TestBackupCost measures backups of a member with many peers, and a tenth as many devices: make long NAME=scale-backups.
 func TestBackupCost(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_BACKUP_PEERS"))
 	if err != nil {
-		t.Skip("ROOTD_BACKUP_PEERS is not set: make scale-backups")
+		t.Skip("ROOTD_BACKUP_PEERS is not set: make long NAME=scale-backups")
 	}
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
 	for _, n := range []int{peers / 10, peers} {

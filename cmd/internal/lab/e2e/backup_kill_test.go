@@ -14,7 +14,7 @@ import (
 )
 
 // TestBackupsKilled kills a member that ships and prunes all the time, and then the restore from its store. Devices are authorized in
-// order, so a true state has the first so many of them. make kill-restore runs it for long.
+// order, so a true state has the first so many of them. make long NAME=kill-restore runs it for long.
 func TestBackupsKilled(t *testing.T) {
 	t.Parallel()
 	kills, err := strconv.Atoi(os.Getenv("ROOTD_KILLS"))

@@ -25,7 +25,7 @@ import (
 )
 
 // TestDeviceImport imports a table with rootctl through a follower of three members, while a device that is in keeps asking for its
-// configuration. make scale-import sets the number of devices, and compares it with a tenth.
+// configuration. make long NAME=scale-import sets the number of devices, and compares it with a tenth.
 func TestDeviceImport(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds and starts processes")

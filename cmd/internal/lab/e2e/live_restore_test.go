@@ -211,11 +211,11 @@ func (f *fleet) joinsRestored(b binaries, archive string) {
 	f.Logf("restored at entry %d; the new member has a snapshot at %d and a log from %d to %d", done.Index, survey.Snapshot, survey.First, survey.Last)
 }
 
-// TestLiveRestoreKilled interrupts ROOTD_KILLS restores into a running cluster. Run it with `make kill-restore`.
+// TestLiveRestoreKilled interrupts ROOTD_KILLS restores into a running cluster. Run it with `make long NAME=kill-restore`.
 func TestLiveRestoreKilled(t *testing.T) {
 	kills, err := strconv.Atoi(os.Getenv("ROOTD_KILLS"))
 	if err != nil {
-		t.Skip("ROOTD_KILLS is not set: make kill-restore; a few kills are in TestRestore")
+		t.Skip("ROOTD_KILLS is not set: make long NAME=kill-restore; a few kills are in TestRestore")
 	}
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl")}
 	f, _ := clusterWithPeers(t, b)

@@ -108,7 +108,7 @@ var scenarios = map[string]scenario{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},
 		}},
-		{"docs/internals/changes.md", []step{{at: "make histories", not: minutes}, {at: "make histories", not: minutes}}},
+		{"docs/internals/changes.md", []step{{at: "make long NAME=histories", not: minutes}, {at: "make long NAME=histories", not: minutes}}},
 		{"docs/internals/testing.md", []step{
 			{at: "bin/rootd", before: "systemctl stop rootd"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},

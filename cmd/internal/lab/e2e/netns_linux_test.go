@@ -123,7 +123,7 @@ func (b binaries) answersFromTheAddressAsked(t *testing.T) {
 func needsIdleMachine(t *testing.T) {
 	t.Helper()
 	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
-		t.Skip("needs an idle machine: make test-timed")
+		t.Skip("needs an idle machine: make long NAME=timed")
 	}
 }
 

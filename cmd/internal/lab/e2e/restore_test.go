@@ -519,11 +519,11 @@ func TestDiskFull(t *testing.T) {
 }
 
 // TestRestoreScale measures a restore of ROOTD_RESTORE_PEERS peers. First it restores an archive into the running member. Then it saves
-// again, destroys all members, runs init --from, and joins two more. Run it with `make scale-restore`.
+// again, destroys all members, runs init --from, and joins two more. Run it with `make long NAME=scale-restore`.
 func TestRestoreScale(t *testing.T) {
 	peers, err := strconv.Atoi(os.Getenv("ROOTD_RESTORE_PEERS"))
 	if err != nil {
-		t.Skip("ROOTD_RESTORE_PEERS is not set: make scale-restore")
+		t.Skip("ROOTD_RESTORE_PEERS is not set: make long NAME=scale-restore")
 	}
 	b := binaries{procs.Build(t, "../../../rootd", "../../../rootctl", "../../../rootswarm")}
 	f := &fleet{rig.New(t, b.rootd())}

@@ -136,21 +136,17 @@ func TestCommandsAtAMemberWithoutTheirRoutes(t *testing.T) {
 	}
 }
 
-// TestCommandsBesideRelease leaves out the commands with notes and owners, which the release does not have.
 func TestCommandsBesideRelease(t *testing.T) {
 	t.Parallel()
 	release := os.Getenv("ROOTD_RELEASE")
 	if release == "" {
-		t.Skip("needs the programs of a release: make upgrade-from")
+		t.Skip("needs the programs of a release: make long NAME=release")
 	}
 	s := newSite(t, 1)
 	old := newFleet(t, filepath.Join(release, "rootd"), func(m *procs.Member) { m.TCP = freePort(t).String() })
 	for rootctl, member := range map[string]*procs.Member{filepath.Join(release, "rootctl"): s.Members[0], s.bin.rootctl(): old.Members[0]} {
 		for _, c := range everydayCommands {
-			line, output := strings.TrimSuffix(c.line, "|--note|basement"), strings.Replace(c.output, "basement", "nas", 1)
-			if !strings.Contains(line, "--owner") {
-				runEverydayCommand(t, rootctl, member.Socket(), line, output)
-			}
+			runEverydayCommand(t, rootctl, member.Socket(), c.line, c.output)
 		}
 	}
 }

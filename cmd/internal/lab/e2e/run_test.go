@@ -59,7 +59,7 @@ func TestAnswersAreTrue(t *testing.T) {
 func TestFindsKnownFaults(t *testing.T) {
 	needProcesses(t)
 	if os.Getenv("ROOTD_CHECK_CHECKER") == "" {
-		t.Skip("takes up to 20 runs: make check-checker")
+		t.Skip("takes up to 20 runs: make long NAME=checker")
 	}
 	bin := procs.Build(t, "-overlay="+faultyOverlay(t), "../../../rootd", "../../../rootctl")
 	for _, tc := range []struct {
@@ -205,5 +205,5 @@ func keep(t *testing.T, o *Options, result *Result) {
 			t.Log(f)
 		}
 	}
-	t.Logf("logs and drawings are in %s; to run this seed again: make check SEEDS=%d OUTAGE=%v", dir, o.Seed, o.Outage)
+	t.Logf("logs and drawings are in %s; to run this seed again: make long NAME=check SEEDS=%d OUTAGE=%v", dir, o.Seed, o.Outage)
 }

@@ -5,7 +5,6 @@ package e2e_test
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -54,7 +53,7 @@ func TestWhyBesideRelease(t *testing.T) {
 	t.Parallel()
 	release := os.Getenv("ROOTD_RELEASE")
 	if release == "" {
-		t.Skip("needs the programs of a release: make upgrade-from")
+		t.Skip("needs the programs of a release: make long NAME=release")
 	}
 	bin, inside := buildForWhy(t)
 	if !inside {
@@ -78,15 +77,7 @@ func TestWhyBesideRelease(t *testing.T) {
 		}
 	}
 	want(atNew, true, "", "all is well")
-	version, err := exec.CommandContext(t.Context(), binaries{release}.rootctl(), "version").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if hasNoTestPackets := strings.Contains(string(version), "feature level 4"); hasNoTestPackets {
-		want(atOld, true, admin.CauseUnknown, atOld.name+" answers, but its server, m1, runs an older version")
-	} else {
-		want(atOld, true, "", "all is well")
-	}
+	want(atOld, true, "", "all is well")
 	l.setRules("drop icmp 8 -1;\naccept;")
 	want(atOld, false, admin.CauseRule, "drop in line 1")
 	l.filter(atOld.Router.Machine, "forward", "drop")

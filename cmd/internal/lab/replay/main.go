@@ -28,7 +28,7 @@ Examples:
   make replay SEED=7 ARGS=-shrink                        a short history that still fails
   make replay SEED=1-200 ARGS="-count 5 -twice"          check that seeds repeat
   make replay ARGS="-crowd 50000 -faults kill"
-  make crowd DEVICES=50000                               six and six members through deaths, upgrades and a restore
+  make long NAME=crowd DEVICES=50000                               six and six members through deaths, upgrades and a restore
   make replay SEED=1-20 ARGS="-test TestRescueFarAway"   another test of whole members
 
 Exit codes: 0 all rules held, 1 a rule was broken, two runs differ or a run failed, 2 wrong usage.

@@ -23,7 +23,7 @@ func TestWrongUsage(t *testing.T) {
 		"-shrink -twice":                "-shrink excludes",
 		"-test TestCalm -crowd 5":       "-test excludes",
 		"-faults kill,flood":            `no fault "flood"`,
-		"-faults upstream-new-address":  "only make lab has",
+		"-faults upstream-new-address":  "only make long NAME=lab has",
 		"-count 3 -keep 4":              "from 1 to 3",
 		"-keep one":                     "not the number of a fault",
 		"-crowd 2000001":                "from 0 to 2000000",

@@ -17,7 +17,7 @@ import (
 // served in the end, or a member that works is declared down. docs/internals/crowd.md describes it.
 func TestScale(t *testing.T) {
 	if *trialScenario == "" || scalePace == nil {
-		t.Skip("make crowd runs it")
+		t.Skip("make long NAME=crowd runs it")
 	}
 	var s scenario.Scenario
 	if err := json.Unmarshal([]byte(*trialScenario), &s); err != nil {

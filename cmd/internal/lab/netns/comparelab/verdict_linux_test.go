@@ -74,7 +74,7 @@ func TestManualHasTheSituations(t *testing.T) {
 	for _, s := range situations() {
 		isKnown[s.name] = true
 		if !strings.Contains(results, "| `"+s.name+"`") {
-			t.Errorf("the results lack %s: run make compare, and copy its table", s.name)
+			t.Errorf("the results lack %s: run make long NAME=compare, and copy its table", s.name)
 		}
 	}
 	// The last cell of a difference names its situations, or says why it has none.

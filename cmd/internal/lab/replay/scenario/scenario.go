@@ -106,7 +106,7 @@ func (s *Scenario) Dealing(kinds []string) (Scenario, error) {
 
 func lacks(n faults.Need) string {
 	if n&faults.NeedsIsland != 0 {
-		return "an upstream, which only make lab has"
+		return "an upstream, which only make long NAME=lab has"
 	}
 	return ""
 }
