@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/devicetable"
 )

@@ -138,7 +138,7 @@ func drawSample(t *rapid.T) *sample {
 // create makes the sample in a new cluster. It acts as a front end, which may store more than an operator.
 func (s *sample) create(t *testing.T, fail func(...any)) (*Service, vl2.NetworkID) {
 	c := newFileAPI(t)
-	allowRanges(t, c)
+	setLevel(t, c, network.SharedLevel)
 	s.change.ID = vl2.MakeNetworkID(c.self.Address, 1)
 	if _, err := c.createNetwork(t.Context(), &s.change, fromFrontEnd); err != nil {
 		fail(err)
@@ -175,7 +175,7 @@ func TestFileRoundTrip(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		first, id := drawSample(r).create(t, r.Fatal)
 		file, second := exported(t, first, id), newFileAPI(t)
-		allowRanges(t, second)
+		setLevel(t, second, network.SharedLevel)
 		if _, err := second.ApplyNetwork(t.Context(), &admin.NetworkFile{File: []byte(file)}); err != nil {
 			r.Fatalf("%v\n%s", err, file)
 		}
