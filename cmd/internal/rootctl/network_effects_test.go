@@ -19,6 +19,7 @@ import (
 // recordingRootd is a fake rootd without previews, as older versions are. It keeps the JSON of the changes that it gets.
 type recordingRootd struct {
 	admin.Source
+	allOffline
 	effect admin.Effect
 	made   []string
 }

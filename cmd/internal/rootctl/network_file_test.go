@@ -15,7 +15,10 @@ import (
 )
 
 // fileSource is a fake rootd. The text of a file selects its answer.
-type fileSource struct{ admin.Source }
+type fileSource struct {
+	admin.Source
+	allOffline
+}
 
 func (fileSource) ExportNetwork(context.Context, vl2.NetworkID) (*admin.ExportedNetwork, error) {
 	return nil, admin.ErrNotFound

@@ -291,7 +291,7 @@ func TestLostRightIsOverwritten(t *testing.T) {
 // TestSixPlaneRange: a device sends from the whole /80 that 6PLANE gives it, and not from that of another.
 func TestSixPlaneRange(t *testing.T) {
 	const id vl2.NetworkID = 0x8056c2e21c000001
-	c := &model.Case{Devices: []model.Device{{Name: "docker"}, {Name: "nas"}, {Name: "other"}}}
+	c := &model.Case{Devices: []model.Device{{Name: "docker"}, {Name: "nas"}, {Name: "other"}}, Gateway: 1, Exit: 1}
 	c.Sentences = []model.Sentence{{From: []string{"docker"}, To: []string{"nas"}, On: []model.Ports{{Protocol: "icmp"}}}}
 	n := modelNetwork(c)
 	n.AddComputed(id, false, true)
