@@ -36,9 +36,15 @@ type device struct {
 	open   map[uint64]question
 	met    map[vl1.Address]netip.AddrPort // endpoints learned from RENDEZVOUS
 	gap    time.Duration                  // longest time between two answers of the root
-	joined *laptop                        // its membership in a virtual network; nil: none
+	joined networkMember                  // its membership in a virtual network; nil: none
 	system func(vl1.Packet) bool          // is offered each packet first; nil: none
 	last   time.Time                      // time of the root's last answer
+}
+
+// networkMember is the part of a device that belongs to a virtual network.
+type networkMember interface {
+	// hearController is offered each packet of the root, which is also the controller. The caller holds the device's mutex.
+	hearController(p vl1.Packet, from netip.AddrPort)
 }
 
 // question is a packet that should be answered or relayed.
@@ -134,6 +140,9 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 	if d.system != nil && d.system(p) {
 		return
 	}
+	if d.joined != nil {
+		d.joined.hearController(p, from)
+	}
 	now := time.Now()
 	switch p.Verb() {
 	case vl1.VerbHello, vl1.VerbEcho: // a member probes a device that it remembers
@@ -150,36 +159,9 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 				d.sendTo(r.Endpoint, d.Seal(d.Packet(vl1.VerbEcho)))
 			}
 		}
-	case vl1.VerbNetworkConfig:
-		if d.joined != nil {
-			d.joined.heard(p.Payload(), from.Addr(), true)
-			d.sendTo(from, d.Seal(vl1.AppendOKEcho(d.Packet(vl1.VerbOK), p.ID(), confirmationOf(p))))
-		}
-	case vl1.VerbError:
-		if m, err := vl1.DecodeError(p); err == nil && d.joined != nil {
-			d.joined.heardError(m.Code)
-		}
-	case vl1.VerbFrame:
-		if d.joined != nil {
-			d.joined.routes.hearFrame(p.Payload())
-			d.joined.forward(p.Payload())
-			d.joined.answerARP(p.Payload()[8:])
-		}
-	case vl1.VerbExtFrame: // network 8 | flags 1 | to 6 | from 6
-		if b := p.Payload(); d.joined != nil && len(b) > 21 && b[8] == 0 {
-			d.joined.answerARP(b[21:])
-		}
-	case vl1.VerbNetworkCredentials:
-		if d.joined != nil {
-			d.joined.membership.Revoke(now.UnixMilli(), p.Payload())
-		}
 	case vl1.VerbOK:
-		inRe, to, body, err := vl1.DecodeOK(p)
-		if err == nil {
+		if _, to, _, err := vl1.DecodeOK(p); err == nil {
 			delete(d.open, to)
-		}
-		if err == nil && inRe == vl1.VerbNetworkConfigRequest && d.joined != nil {
-			d.joined.heard(body, from.Addr(), false)
 		}
 		if !d.last.IsZero() {
 			d.gap = max(d.gap, now.Sub(d.last))

@@ -86,6 +86,32 @@ func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 	l.renewed++
 }
 
+func (l *laptop) hearController(p vl1.Packet, from netip.AddrPort) {
+	switch p.Verb() {
+	case vl1.VerbNetworkConfig:
+		l.heard(p.Payload(), from.Addr(), true)
+		l.sendTo(from, l.Seal(vl1.AppendOKEcho(l.Packet(vl1.VerbOK), p.ID(), confirmationOf(p))))
+	case vl1.VerbError:
+		if m, err := vl1.DecodeError(p); err == nil {
+			l.heardError(m.Code)
+		}
+	case vl1.VerbFrame:
+		l.routes.hearFrame(p.Payload())
+		l.forward(p.Payload())
+		l.answerARP(p.Payload()[8:])
+	case vl1.VerbExtFrame: // network 8 | flags 1 | to 6 | from 6
+		if b := p.Payload(); len(b) > 21 && b[8] == 0 {
+			l.answerARP(b[21:])
+		}
+	case vl1.VerbNetworkCredentials:
+		l.membership.Revoke(time.Now().UnixMilli(), p.Payload())
+	case vl1.VerbOK:
+		if inRe, _, body, err := vl1.DecodeOK(p); err == nil && inRe == vl1.VerbNetworkConfigRequest {
+			l.heard(body, from.Addr(), false)
+		}
+	}
+}
+
 // confirmationOf returns the body with which a client confirms a pushed configuration: the IDs of the network and of the update.
 func confirmationOf(p vl1.Packet) []byte {
 	chunk := p.Payload()
