@@ -185,7 +185,8 @@ func planetStatus(ctx context.Context, e *env, without []string) error {
 		*admin.Adoption
 		Stranded *admin.Stranded `json:"stranded,omitempty"`
 	}
-	if status.Adoption, err = e.rootd().Adoption(ctx); err != nil {
+	status.Adoption, err = e.rootd().Adoption(ctx)
+	if err != nil {
 		return err
 	}
 	status.Stranded, err = e.strandedWithout(ctx, dropped)

@@ -32,8 +32,12 @@ func (f *Flow) sampleRules(device vl1.Address) []vl2.Rule {
 	}
 	isSample, peer := vl2.Rule{Type: vl2.MatchEtherType, Value: etherSample}, f.Peer(device)
 	return []vl2.Rule{
-		isSample, {Type: vl2.MatchSource, Address: f.Root}, {Type: vl2.ActionRedirect, Address: peer},
-		isSample, {Type: vl2.MatchSource, Address: peer}, {Type: vl2.ActionRedirect, Address: f.Root},
+		isSample,
+		{Type: vl2.MatchSource, Address: f.Root},
+		{Type: vl2.ActionRedirect, Address: peer},
+		isSample,
+		{Type: vl2.MatchSource, Address: peer},
+		{Type: vl2.ActionRedirect, Address: f.Root},
 	}
 }
 
