@@ -15,19 +15,19 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/cmd/internal/lab/stored"
 	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 // TestWriteReleaseData lets the programs of a release write the test data that later versions must open. The result is a tar file with
-// the data directory of a killed member, data/, its store, store/, and an archive of its last state, archive.rootd. TestDataOfLevel4 and
-// TestDataOfLevel5 read such files.
+// the data directory of a killed member, data/, its store, store/, an archive of its last state, archive.rootd, and a list of the fields
+// in that state. Tests such as TestDataOfLevel7 read it.
 func TestWriteReleaseData(t *testing.T) {
 	release, file := os.Getenv("ROOTD_RELEASE"), os.Getenv("ROOTD_RELEASE_DATA")
 	if release == "" || file == "" {
-		t.Skip("writes test data: make release-data")
+		t.Skip("writes test data: make long NAME=release-data")
 	}
 	testenv.Program(t, "pebble")
 	dir := t.TempDir()
@@ -35,18 +35,18 @@ func TestWriteReleaseData(t *testing.T) {
 	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
 		m.DataDir = filepath.Join(dir, "data")
 		m.TCP = freePort(t).String()
+		m.Args = append(m.Args, "-position", "52.37,4.89")
 	})
 	member := s.Members[0]
 	s.ctl("backup", "set", "--off") // for now: encrypted changes do not compress
 
 	// The snapshot gets the first changes. A restore is the only command that writes one.
-	hasLevel5 := s.featureLevel() >= fsm.RecordsLevel
 	waiting := s.fillNetwork()
 	provider := s.fillDocuments()
-	if hasLevel5 {
-		s.fillLab()
-		s.signIn(provider, waiting[0], "ann")
-	}
+	s.fillLab()
+	s.fillShop()
+	s.fillMembers()
+	s.signIn(provider, waiting[0], "ann")
 	earlier := filepath.Join(t.TempDir(), "earlier.rootd")
 	s.ctl("snapshot", "save", earlier, "--no-secrets")
 	s.ctl("snapshot", "restore", earlier, "--yes", "--force")
@@ -68,14 +68,14 @@ func TestWriteReleaseData(t *testing.T) {
 	s.waitForBackups()
 	s.ctl("api-token", "create", "late")
 	s.ctl("network", "device", "deauthorize", "home", "8a00000002")
+	s.ctl("config", "set", "keep_alive", "4h")
 	s.ctl("config", "set", "keep_alive", "5h")
-	if hasLevel5 {
-		s.signIn(provider, waiting[1], "ben")
-		_, invitation := s.invite("--note", "for the phone")
-		s.visitor(0).gets(http.StatusOK, "as phone", "POST "+invitation+"/redeem", deviceForm(s.asksAgain(waiting[2]), "host", "phone"))
-		s.ctl("person", "shut-out", "eve@example.net", "--in-advance")
-		s.ctl("network", "set", "lab", "--add-route", "internet through pi2 for staff", "--yes")
-	}
+	s.signIn(provider, waiting[1], "ben")
+	_, invitation := s.invite("--note", "for the phone", "--for", "30d", "--ephemeral", "--bridge", "--tag", "role=admin", "--capability", "ssh")
+	s.visitor(0).gets(http.StatusOK, "as phone", "POST "+invitation+"/redeem", deviceForm(s.asksAgain(waiting[2]), "host", "phone"))
+	s.ctl("person", "shut-out", "eve@example.net", "--in-advance")
+	s.ctl("network", "set", "lab", "--add-route", "internet through pi2 for staff", "--yes")
+	s.endRights(waiting[3], waiting[4])
 	if t.Failed() {
 		return
 	}
@@ -88,8 +88,10 @@ func TestWriteReleaseData(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "archive.rootd"), archive, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	writeFields(t, dir)
 	pack := exec.CommandContext(t.Context(), "tar", "--create", "--gzip", "--numeric-owner", "--file", file, "--directory", dir,
-		"data", "store", "archive.rootd")
+		"--exclude", "data/programs", // the restart has kept a copy of rootd
+		"data", "store", "archive.rootd", stored.File)
 	if out, err := pack.CombinedOutput(); err != nil {
 		t.Fatalf("pack the data: %v\n%s", err, out)
 	}
@@ -100,7 +102,7 @@ func (s *site) fillNetwork() (waiting []*device) {
 	s.Helper()
 	s.home = s.createNetwork("home")
 	rules := filepath.Join(s.TempDir(), "rules")
-	if err := os.WriteFile(rules, []byte("tag role id 1 enum 7 admin; drop dport 23; accept;"), 0o600); err != nil {
+	if err := os.WriteFile(rules, []byte("tag role id 1 enum 7 admin; cap ssh id 1 accept dport 22;; drop dport 23; accept;"), 0o600); err != nil {
 		s.Fatal(err)
 	}
 	s.ctl("network", "rules", "set", "home", rules, "--yes")
@@ -108,8 +110,8 @@ func (s *site) fillNetwork() (waiting []*device) {
 	s.ctl("network", "record", "add", "home", "nas A 10.0.0.7", "--yes")
 	s.ctl("network", "device", "authorize", "home", "8a00000001", "8a00000002")
 	s.ctl("network", "device", "name", "home", "8a00000001", "laptop")
-	waiting = s.asking(s.home, 4)
-	s.ctl("access", "deny", "8b00000001", "--yes")
+	waiting = s.asking(s.home, 6)
+	s.ctl("access", "deny", "8b00000001", "--note", "stolen", "--yes")
 	s.ctl("token", "create", "--uses", "5", "--note", "five machines")
 	return waiting
 }
@@ -123,6 +125,8 @@ func (s *site) featureLevel() uint16 {
 	return members.Members[0].Feature
 }
 
+const labPolicy = "tag role is staff or guest\nstaff reaches printer on tcp/9100\nstaff reaches 192.168.7.0/24 and internet\n"
+
 // fillLab creates the network lab, with a policy and two gateways.
 func (s *site) fillLab() {
 	s.Helper()
@@ -132,12 +136,7 @@ func (s *site) fillLab() {
 		s.ctl("network", "device", "name", "lab", address, name)
 	}
 	s.ctl("network", "set", "lab", "--add-route", "192.168.7.0/24 through pi1 or pi2", "--yes")
-	policy := filepath.Join(s.TempDir(), "lab.policy")
-	const sentences = "tag role is staff or guest\nstaff reaches printer on tcp/9100\nstaff reaches 192.168.7.0/24 and internet\n"
-	if err := os.WriteFile(policy, []byte(sentences), 0o600); err != nil {
-		s.Fatal(err)
-	}
-	s.ctl("network", "rules", "set", "lab", policy, "--yes")
+	s.ctl("network", "rules", "set", "lab", saved(s.T, labPolicy), "--yes")
 	s.ctl("network", "device", "set", "lab", "desk", "--tag", "role=staff")
 }
 
@@ -152,7 +151,7 @@ func (s *site) asksAgain(d *device) *device {
 // signIn gives a person an account, and their device a grant.
 func (s *site) signIn(provider *mockoidc.MockOIDC, d *device, person string) {
 	s.Helper()
-	provider.QueueUser(account(person))
+	provider.QueueUser(account(person, "staff"))
 	s.visitor(0).gets(http.StatusOK, person+"-laptop", "POST "+s.signInPage(s.asksAgain(d)), form("name", person+"-laptop"))
 }
 
@@ -161,7 +160,7 @@ func (s *site) fillDocuments() *mockoidc.MockOIDC {
 	s.Helper()
 	const certificateSeconds = 90 * 24 * 60 * 60
 	provider := s.addProvider()
-	s.ctl("sign-in", "network", "home", "--domain", "example.net")
+	s.ctl("sign-in", "network", "home", "--domain", "example.net", "--group", "staff")
 	authority := startAuthority(s.T, netip.MustParseAddrPort(s.Members[0].TCP).Port(), certificateSeconds)
 	s.ctl("pages", "set", siteName, "--acme-directory", authority.directory, "--acme-root", authority.root)
 	s.ctl("api-token", "create", "monitor")

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/lab/stored"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/build"
@@ -30,9 +33,11 @@ import (
 const (
 	dataOfLevel4 = "testdata/level4.tar.gz"
 	dataOfLevel5 = "testdata/level5.tar.gz"
+	dataOfLevel6 = "testdata/level6.tar.gz"
+	dataOfLevel7 = "testdata/level7.tar.gz"
 )
 
-// releaseData is what make release-data wrote: the directory of a killed member, and an archive of its last state.
+// releaseData is what make long NAME=release-data wrote: the directory of a killed member, and an archive of its last state.
 type releaseData struct {
 	dir   string
 	key   snapshot.Key   // the member's recovery key
@@ -117,6 +122,79 @@ func TestDataOfLevel5(t *testing.T) {
 			check()
 		})
 	})
+}
+
+// TestDataOfLevel6 adds owners, notes, watches, next hops, the authors of grants, and the details of the audit log.
+func TestDataOfLevel6(t *testing.T) { checkEveryField(t, dataOfLevel6, 6) }
+
+// TestDataOfLevel7 adds sites, rights that have ended, and the owners of tokens.
+func TestDataOfLevel7(t *testing.T) { checkEveryField(t, dataOfLevel7, 7) }
+
+// checkEveryField opens data that has a list of its fields. It must find each of them in the archive. A member that starts from the data
+// must keep what operators have set, also through each finalization and a restart.
+func checkEveryField(t *testing.T, file string, level uint16) {
+	t.Helper()
+	t.Parallel()
+	t.Run("archive", func(t *testing.T) {
+		data := unpackRelease(t, file)
+		if got := data.state.Feature(); got != level {
+			t.Errorf("feature level %d, want %d", got, level)
+		}
+		wantFields(t, "the archive", data.state, data.fields(t))
+		if unreadable := new(records.Checker).ListProblems(data.state); len(unreadable) > 0 {
+			t.Errorf("records that this version cannot read: %v", unreadable)
+		}
+	})
+	t.Run("log", func(t *testing.T) { unpackRelease(t, file).checkLog(t) })
+	t.Run("backups", func(t *testing.T) { unpackRelease(t, file).checkBackups(t, datadir.DirBackups) })
+	t.Run("store", func(t *testing.T) { unpackRelease(t, file).checkBackups(t, "../store") })
+	t.Run("start a minute later, finalize, and restart", func(t *testing.T) {
+		data := unpackRelease(t, file)
+		lasting := data.fields(t)
+		maps.DeleteFunc(lasting, func(place, _ string) bool { return changesByItself.MatchString(place) })
+		data.startAfter(t, time.Minute, func(h *host) {
+			check := func(when string) {
+				wantFields(h.w.T, when, h.running().Cluster.View().State(), lasting)
+				h.checkLastingData()
+				h.checkExpiringData()
+				h.checkDataOfLevel5()
+			}
+			check("after the start")
+			for next := level + 1; next <= build.FeatureLevel; next++ {
+				h.mustPropose(&fsm.Set{Key: "feature_level", Value: fmt.Sprint(next)})
+				check(fmt.Sprint("at feature level ", next))
+			}
+			h.kill()
+			h.start()
+			h.w.settle()
+			check("after a restart")
+		})
+	})
+}
+
+// changesByItself matches the fields that a member changes when it runs at another address, at a later time or with a higher level.
+var changesByItself = regexp.MustCompile(`^(State\.(Index|Time|HealthTime|Counters|Voters|Backups)|Settings\[feature_level|` +
+	`State\.Members\[0\]\.(Address|Endpoints|Epoch|Feature|Health|LastReport|Planet4|Up|Version)|` +
+	`Records\[(last-seen|last-seen\.ledger|webhooks\.queue)/)`)
+
+// fields returns the list that was written with the data.
+func (d *releaseData) fields(t *testing.T) (values map[string]string) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(d.dir, "..", stored.File))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, &values); err != nil || len(values) == 0 {
+		t.Fatalf("%s has %d values, %v", stored.File, len(values), err)
+	}
+	return values
+}
+
+func wantFields(t *testing.T, where string, state *fsm.State, want map[string]string) {
+	t.Helper()
+	if lost := stored.Of(state).Lost(want); len(lost) > 0 {
+		t.Errorf("%s: %d stored values are lost:\n%s", where, len(lost), strings.Join(lost, "\n"))
+	}
 }
 
 func (h *host) checkDataOfLevel5() {
