@@ -208,12 +208,32 @@ func TestRootctlActsAsTheVersionThatRuns(t *testing.T) {
 	}
 }
 
-// TestStatusReportsTheRootctlOfARelease: such a rootctl cannot follow an upgrade, so the member names it until it is replaced.
-func TestStatusReportsTheRootctlOfARelease(t *testing.T) {
+// TestInstalledRootctlOfARelease: that rootctl stays in place during an upgrade, and must still save backups after the finalization.
+func TestInstalledRootctlOfARelease(t *testing.T) {
 	release, current := releasePrograms(t), procs.Build(t, "../../rootctl", "../../rootd")
+	t.Parallel()
 	s := newServer(t, release)
 	s.next = filepath.Join(current, "rootd")
 	s.must(0, "upgrade is complete", s.upgrade()...)
+	s.must(0, "", "upgrade", "finalize", "--yes")
+	saved := filepath.Join(t.TempDir(), "saved.rootd")
+	s.until("the installed rootctl saves a backup", func() error { // it follows a program only after its trial
+		if out, err := s.ctl("backup", "save", saved, "--no-secrets").CombinedOutput(); err != nil {
+			return errors.New(string(out))
+		}
+		return nil
+	})
+}
+
+// TestStatusReportsAnOldRootctl: below feature level 7, a rootctl cannot follow an upgrade, so the member names it until it is replaced.
+func TestStatusReportsAnOldRootctl(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds and starts processes")
+	}
+	t.Parallel()
+	current := procs.Build(t, "../../rootctl", "../../rootd")
+	s := newServer(t, current)
+	s.rootctl = filepath.Join(current, "rootctl")
 	statusSays := func(text string, want bool) {
 		t.Helper()
 		s.until("status: "+text, func() error {
@@ -223,10 +243,13 @@ func TestStatusReportsTheRootctlOfARelease(t *testing.T) {
 			return nil
 		})
 	}
-	statusSays("cannot save backups, restore or recover once the upgrade is finalized", true)
-	s.must(0, "", "upgrade", "finalize", "--yes")
-	statusSays("cannot save backups, restore or recover any more", true)
+	older := t.TempDir()
+	const script = "#!/bin/sh\necho 'rootctl 0.3.0 (go1.26.0, linux/amd64, feature level 6)'\n"
+	if err := os.WriteFile(filepath.Join(older, "rootctl"), []byte(script), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	s.installOne(older, "rootctl")
+	statusSays("is version 0.3.0, which cannot save backups, restore or recover any more", true)
 	s.installOne(current, "rootctl")
 	statusSays("cannot save backups", false)
-	s.must(0, "", "backup", "save", filepath.Join(t.TempDir(), "saved.rootd"), "--no-secrets")
 }

@@ -33,7 +33,8 @@ type mixedCluster struct {
 	*operator
 	release, current programs
 	twins            [2]vl2.NetworkID // networks with the same name, which front ends may create
-	serial           int              // makes each change differ from all before
+	namedTwins       int
+	serial           int // makes each change differ from all before
 }
 
 // TestBesideRelease runs members of a release and of this version in one cluster, goes back, upgrades again and finalizes. After each
@@ -45,6 +46,7 @@ func TestBesideRelease(t *testing.T) {
 	c.changeEverywhere("the release has a snapshot and a log")
 
 	c.install(c.current, 1)
+	c.nameTwin(1) // a member of feature level 7 refuses the request, but must apply its entry
 	for _, leader := range []string{"m1", "m2"} {
 		c.leads(leader)
 		c.changeEverywhere("m2 is upgraded, and " + leader + " leads")
@@ -106,10 +108,11 @@ func TestArchiveOfRelease(t *testing.T) {
 	c.changeEverywhere("restored")
 }
 
-// newMixedCluster starts three voters of the release, with two networks of one name.
+// newMixedCluster starts three voters of the release, with two networks.
 func newMixedCluster(t *testing.T) *mixedCluster {
 	t.Helper()
 	release := releasePrograms(t)
+	t.Parallel()
 	cluster := newRealCluster(t, 0, 30*time.Minute)
 	c := &mixedCluster{
 		operator: &operator{realCluster: cluster, ctx: cluster.Ctx, dir: t.TempDir()},
@@ -126,10 +129,17 @@ func newMixedCluster(t *testing.T) *mixedCluster {
 			t.Fatalf("create network %d: %v", i+1, err)
 		}
 		c.twins[i] = n.ID
-		c.postAsFrontEnd(0, n.ID.String(), `"name":"twin"`)
 	}
-	c.sameState("the twins exist")
+	c.nameTwin(0)
 	return c
+}
+
+// nameTwin gives the next of the twins their name, through a member.
+func (c *mixedCluster) nameTwin(member int) {
+	c.Helper()
+	c.postAsFrontEnd(member, c.twins[c.namedTwins].String(), `"name":"twin"`)
+	c.namedTwins++
+	c.sameState("a twin has its name")
 }
 
 // add starts a further member.
@@ -377,8 +387,8 @@ func (c *mixedCluster) listing(member int) (lines []string) {
 			return nil
 		}))
 	}
-	if twins != len(c.twins) {
-		c.Fatalf("m%d lists %d networks with the name twin, want %d", member+1, twins, len(c.twins))
+	if twins != c.namedTwins {
+		c.Fatalf("m%d lists %d networks with the name twin, want %d", member+1, twins, c.namedTwins)
 	}
 	access, err := a.Access(c.ctx)
 	check(err)

@@ -16,10 +16,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
-	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -51,15 +49,6 @@ var acceptedDifferences = []pairDifference{
 		"the release cannot read the data, and says so",
 	},
 	{"old rootctl, finalized", `saved\.rootd`, "exit code 1.*no such file", "the release has refused to save that file"},
-	{
-		"new rootd|finalized", "^explain", `^lacks \.families\[\]\.best \.families\[\]\.target$`,
-		"without a position or a measurement, level 5 named a best member that was only a placeholder; both fields were always optional",
-	},
-	{
-		"new rootd|finalized", "^person shut-out", "^exit code 0, not 1",
-		"from level 6 on, a person can be blocked before the first sign-in without --in-advance; it gives nobody access",
-	},
-	{"new rootd|finalized", " lenient ", "^exit code 0, not 1", "level 6 refused a sheet and a policy that level 5 accepted"},
 	{"", "^(version|status)$", `^lacks \.commit$`, "only a program that was built in a clone knows its commit"},
 }
 
@@ -69,36 +58,42 @@ func TestPairs(t *testing.T) {
 	release, current := releasePrograms(t), procs.Build(t, "../../rootctl", "../../rootd")
 	oldCtl, oldRootd := filepath.Join(release, "rootctl"), filepath.Join(release, "rootd")
 	newCtl, newRootd := filepath.Join(current, "rootctl"), filepath.Join(current, "rootd")
-	released, err := program.IdentifyRootctl(t.Context(), oldCtl)
-	if err != nil {
-		t.Fatal(err)
-	}
-	commands, skipped := readPairCommands(t, released.Feature)
+	commands, skipped := readPairCommands(t)
 	for _, command := range commandsOf(t, oldCtl) {
 		isCovered := func(line string) bool { return strings.HasPrefix(line+" ", command+" ") }
 		if !slices.ContainsFunc(slices.Concat(commands, skipped), isCovered) {
 			t.Errorf("testdata/pairs.txt lacks the command %q of the release", command)
 		}
 	}
-	want := runPair(t, oldCtl, pair{"the release", oldCtl, oldRootd, ""}, commands)
-	for _, p := range []pair{
+	pairs := []pair{
+		{"the release", oldCtl, oldRootd, ""},
 		{"new rootctl, old rootd", newCtl, oldRootd, ""},
 		{"old rootctl, new rootd", oldCtl, newRootd, ""},
 		{"new rootctl, new rootd", newCtl, newRootd, ""},
 		{"old rootctl, finalized", oldCtl, newRootd, newCtl},
 		{"new rootctl, finalized", newCtl, newRootd, newCtl},
-	} {
-		got := runPair(t, oldCtl, p, commands)
+	}
+	runs := make([]pairRun, len(pairs))
+	haveEnded := t.Run("run", func(t *testing.T) { // many commands wait
+		for i, p := range pairs {
+			t.Run(p.name, func(t *testing.T) {
+				t.Parallel()
+				runs[i] = runPair(t, oldCtl, p, commands)
+			})
+		}
+	})
+	if !haveEnded {
+		return
+	}
+	want := runs[0]
+	for n, p := range pairs {
+		got := runs[n]
 		for i, command := range commands {
 			if difference := got.results[i].differenceFrom(want.results[i]); difference != "" {
 				judgeDifference(t, p.name, command, difference)
 			}
 		}
-		// Level 6 has refused the changes of this network. Level 5 ignored the column Owner, which now fills an empty owner.
-		isExempt := func(effect string) bool {
-			return strings.Contains(effect, " lenient") && (released.Feature == 6 || strings.HasPrefix(effect, "device 8a00000001 "))
-		}
-		if diff := cmp.Diff(want.effects, got.effects, cmpopts.IgnoreSliceElements(isExempt)); diff != "" {
+		if diff := cmp.Diff(want.effects, got.effects); diff != "" {
 			t.Errorf("%s: the effects differ (-release +pair):\n%s", p.name, diff)
 		}
 	}
@@ -135,20 +130,19 @@ func (r commandResult) differenceFrom(want commandResult) string {
 	return ""
 }
 
-func readPairCommands(t *testing.T, level int) (commands, skipped []string) {
+func readPairCommands(t *testing.T) (commands, skipped []string) {
 	t.Helper()
 	text, err := os.ReadFile("testdata/pairs.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(text)) {
-		line, needsLevel6 := strings.CutPrefix(line, "since6 ")
 		rest, isSkipped := strings.CutPrefix(line, "skip ")
 		switch {
 		case isSkipped:
 			command, _, _ := strings.Cut(rest, ":")
 			skipped = append(skipped, command)
-		case line[0] != '#' && (!needsLevel6 || level >= 6):
+		case line[0] != '#':
 			commands = append(commands, strings.TrimSpace(line))
 		}
 	}
@@ -177,6 +171,11 @@ func runPair(t *testing.T, releaseCtl string, p pair, commands []string) (run pa
 	t.Helper()
 	c := emptyRealCluster(t.Context(), t, filepath.Dir(releaseCtl))
 	m, dir := c.Machine("m1"), t.TempDir()
+	console, err := procs.FreePort(m.UDP.Addr()) // only one member on this machine gets the default port
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Args = append(m.Args, "-console-listen", console.String())
 	c.Members = append(c.Members, m)
 	ctl := func(rootctl, line string) commandResult {
 		return runForJSON(t, rootctl, m.DataDir, strings.NewReplacer("{dir}", dir, "{data}", m.DataDir).Replace(line))
