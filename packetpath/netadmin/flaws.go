@@ -42,6 +42,10 @@ func flawsOf(set *network.Set, n *network.Entry) []flaw {
 	if n.EffectiveMulticastLimit() == 0 {
 		all = append(all, newFlaw(doubtful, "no-multicast", "", "a multicast limit of 0 blocks ARP, so devices cannot use IPv4"))
 	}
+	if len(n.Bridges) > vl2.MaxSpecialists {
+		all = append(all, newFlaw(broken, "too-many-bridges", "", "%d devices are bridges, but a configuration names at most %d: "+
+			"the others do not work as bridges", len(n.Bridges), vl2.MaxSpecialists))
+	}
 	return all
 }
 
