@@ -31,7 +31,8 @@ func newChanges(e *env) *cobra.Command {
 				r, err := e.findChange(cmd.Context(), args[0])
 				return e.print(r, err, func() { e.printChange(r) })
 			}
-			if q.WithinSeconds, err = secondsSince(e.inMinutes("since", since), e.now()); err != nil {
+			q.WithinSeconds, err = secondsSince(e.inMinutes("since", since), e.now())
+			if err != nil {
 				return err
 			}
 			q.Limit = cmp.Or(int(min(limit, math.MaxInt32)), math.MaxInt32)

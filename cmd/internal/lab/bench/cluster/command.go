@@ -97,7 +97,8 @@ func (s *session) measure(ctx context.Context, name string, benchmark func(*sess
 }
 
 func (s *session) run(ctx context.Context, benchmark func(*session, context.Context) error) (err error) {
-	if s.dir, err = os.MkdirTemp("", "bench"); err != nil {
+	s.dir, err = os.MkdirTemp("", "bench")
+	if err != nil {
 		return err
 	}
 	return errors.Join(benchmark(s, ctx), os.RemoveAll(s.dir))
