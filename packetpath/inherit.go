@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -121,11 +122,12 @@ func (s *groupShard) likes() []datedLike {
 // exporter writes records. Flush returns the first error.
 type exporter struct {
 	*bufio.Writer
+	root *Root
 	body []byte
 }
 
 func (r *Root) newExporter(w io.Writer) *exporter {
-	out := &exporter{Writer: bufio.NewWriterSize(w, 64<<10)}
+	out := &exporter{Writer: bufio.NewWriterSize(w, 64<<10), root: r}
 	head := binary.BigEndian.AppendUint64(nil, uint64(r.clock()))
 	for _, l := range r.sockets.listeners {
 		head = vl1.AppendEndpoint(head, l.addr)
@@ -150,6 +152,9 @@ func appendTimes(b []byte, times ...*atomic.Int64) []byte {
 // session writes a session, unless another member or a later HELLO will make it again anyway.
 func (e *exporter) session(s *session) {
 	kind, sb := byte(recordSession), s.standby.Load()
+	if sb != nil && s.hasPaths() && e.root.hasInLog(s.id.Address) { // the peer has come here, and the standby has not ended yet
+		sb = nil
+	}
 	var standbyPath *path
 	if sb != nil {
 		kind, standbyPath = recordStandby, sb.at.Load()
@@ -179,6 +184,18 @@ func (e *exporter) session(s *session) {
 	}
 	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.reach.HelloMs())), s.reach.Formers())
 	e.record(kind, append(b, byte(index(s.marks.has(markLostPartners)))))
+}
+
+// hasInLog reports whether the log has a peer at this member, in any address family.
+func (r *Root) hasInLog(peer vl1.Address) bool {
+	var words table.Words
+	if !r.view.PeerHot(peer, &words) {
+		return false
+	}
+	state := r.view.State()
+	v4, hasIPv4 := state.AttachedIn(&words, false)
+	v6, hasIPv6 := state.AttachedIn(&words, true)
+	return (hasIPv4 && v4 == r.member) || (hasIPv6 && v6 == r.member)
 }
 
 func (s *session) appendPaths(b []byte) []byte {

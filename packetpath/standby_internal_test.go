@@ -1,10 +1,13 @@
 package packetpath
 
 import (
+	"bufio"
+	"bytes"
 	"math"
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -60,6 +63,39 @@ func TestADismissedStandbyEnds(t *testing.T) {
 		b.w.handleMessage(2, kindStandbyDismissed, peerFamily{peer: s.id.Address}.appendTo(nil))
 		if r.peersHere() != before {
 			t.Errorf("parked: %v; the standby is still there", isParked)
+		}
+	}
+}
+
+// A member that was asked to be the standby of a device may get that device itself a moment later.
+func TestUpgradeKeepsTheSessionOfAFormerStandby(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		loggedAt        table.MemberID
+		standbyAnswered bool
+		want            byte // 0: no record
+	}{
+		{name: "the device has come here", loggedAt: 1, want: recordSession},
+		{name: "the same, after it has answered the standby", loggedAt: 1, standbyAnswered: true, want: recordSession},
+		{name: "it is at the other member", loggedAt: 2, standbyAnswered: true, want: recordStandby},
+		{name: "the same, before it has answered", loggedAt: 2},
+	} {
+		b := newBench(t)
+		s := b.w.root.sessions.get(b.frame.Source())
+		b.join(t, fsm.Changes{{Address: s.id.Address, Key: s.id.Key, HasKey: true, V4: b.froms[0].addr, Member: c.loggedAt, Epoch: 1}})
+		sb := &standby{}
+		if c.standbyAnswered {
+			sb.at.Store(&path{origin: b.froms[0]})
+		}
+		s.standby.Store(sb)
+		var export bytes.Buffer
+		out := &exporter{Writer: bufio.NewWriter(&export), root: b.w.root}
+		out.session(s)
+		if err := out.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := export.ReadByte(); got != c.want {
+			t.Errorf("%s: a record of kind %d, want %d", c.name, got, c.want)
 		}
 	}
 }
