@@ -2,11 +2,9 @@ package reset
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
+	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func TestEachReasonHasARule(t *testing.T) {
@@ -25,34 +23,11 @@ func TestEachReasonHasARule(t *testing.T) {
 
 // TestManual compares the manual's table with the rules; UPDATE_DOCS=1 rewrites it.
 func TestManual(t *testing.T) {
-	const (
-		path   = "../../../docs/internals/reachability.md"
-		marker = "<!-- generated from packetpath/internal/reset/reasons.go -->\n"
-	)
-	page, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	head, rest, _ := strings.Cut(string(page), marker)
-	table, tail, _ := strings.Cut(rest, "\n\n")
-	want := manualTable()
-	if table == want {
-		return
-	}
-	if os.Getenv("UPDATE_DOCS") == "" {
-		t.Fatalf("%s is out of date: run UPDATE_DOCS=1 go test ./packetpath/internal/reset\n%s", path, cmp.Diff(table, want))
-	}
-	if err := os.WriteFile(path, []byte(head+marker+want+"\n\n"+tail), 0o644); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func manualTable() string {
 	actors := map[Actor]string{ItsMember: "its member", ItsSuccessor: "its standby or successor", AnyMember: "the member with that path"}
 	methods := map[Method]string{AskFirst: "asks first", AtOnce: "at once", Offer: "offer"}
 	scopes := map[Scope]string{OldClients: "; a sweep of old clients", Unattached: "; a sweep of devices without keepalives", AllDevices: "; a sweep of all"}
 	ends := map[bool]string{true: "an answer", false: fmt.Sprintf("an answer, or %d tries", tries)}
-	lines := []string{"| reason | sign | who acts | how | how often | ends with |", "|---|---|---|---|---|---|"}
+	rows := [][]string{{"reason", "sign", "who acts", "how", "how often", "ends with"}}
 	for r := range All.Each {
 		rule, often := r.Rule(), "each sign"
 		if rule.Limit != NoLimit {
@@ -60,7 +35,7 @@ func manualTable() string {
 			often = fmt.Sprintf("%d times, then every %.0f s", burst, 1/rate)
 		}
 		cells := []string{"`" + rule.Name + "`", rule.Sign, actors[rule.Actor], methods[rule.Method] + scopes[rule.Scope], often, ends[rule.IsOwed]}
-		lines = append(lines, "| "+strings.Join(cells, " | ")+" |")
+		rows = append(rows, cells)
 	}
-	return strings.Join(lines, "\n")
+	testenv.CheckTable(t, "internals/reachability.md", "packetpath/internal/reset/reasons.go", rows)
 }
