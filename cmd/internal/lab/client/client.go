@@ -6,7 +6,7 @@
 //
 // Real clients differ by version in the places that matter to a root: which path they keep, when they notice that a member is gone, and how
 // they follow a redirect. A [Family] lists these rules for a range of releases. sim/testdata/measured.md compares every rule with
-// measurements of real clients. The families 1.0 and 1.2.4 follow the source code and were not measured.
+// measurements of real clients. The families 1.0, 1.2.4 and 1.16 follow the source code and were not measured.
 //
 // # Ownership
 //
@@ -24,10 +24,10 @@
 //
 // # What is left out
 //
-// A Client has no rules, ARP or multicast frames in virtual networks, and checks no signatures. Without [Options.Private], it trusts any
+// A Client has no rules or ARP in virtual networks, and checks no signatures. Without [Options.Private], it trusts any
 // frame of a network that both sides have joined.
 //
-// The model also has no bonding, low-bandwidth mode, moons, or memory-hard validation of other identities. A real client
+// The model also has no bonding, moons, or memory-hard validation of other identities. A real client
 // accepts an OK for about 8,000 packet IDs; the model accepts one for its last 64 requests.
 package client
 
@@ -96,6 +96,10 @@ type Options struct {
 	// Private makes the client a device of the first of Networks, as a real client is: it keeps a configuration, and exchanges frames
 	// only with devices whose certificates it accepts.
 	Private bool
+	// LowBandwidth is the setting lowBandwidthMode.
+	LowBandwidth bool
+	// Local are the endpoints of the client in its LAN, which it pushes to its peers.
+	Local []netip.AddrPort
 	// TCP is how the client uses a TCP relay.
 	TCP TCPMode
 	// Saved is what an earlier run of the client has left. May be nil.
@@ -136,6 +140,7 @@ type Client struct {
 	rng      rand.PCG
 
 	announces    bool
+	lowBandwidth bool
 	nextAnnounce int64
 	subscribed   *subscriptions // nil without Options.Subscribes
 	joined       *joined        // nil without Options.Private
@@ -153,6 +158,8 @@ type Client struct {
 	whois    []whoisEntry
 	surfaces []surface
 	frags    *vl1.Assembler // created when the first fragment arrives
+	local    []netip.AddrPort
+	answer   Answer
 }
 
 const replies = 64
@@ -177,6 +184,7 @@ func New(o Options) (*Client, error) {
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
 		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces, agreed: o.Agreed,
+		lowBandwidth: o.LowBandwidth, local: o.Local,
 	}
 	if o.Subscribes {
 		c.subscribed = &subscriptions{ipv4: make([]uint32, len(o.Networks))}
@@ -269,13 +277,13 @@ func (c *Client) Tick(e *Env) {
 		if c.joined != nil {
 			c.keepConfigured(e)
 		}
-		if c.announces && e.Now >= c.nextAnnounce {
+		if c.announces && !c.lowBandwidth && e.Now >= c.nextAnnounce {
 			c.announce(e)
 		}
 		if c.subscribed != nil && e.Now >= c.subscribed.next {
 			c.subscribe(e)
 		}
-		c.nextTick = e.Now + tickPeriod
+		c.nextTick = e.Now + c.period(tickPeriod, slowTicks)
 		if c.fam.Ancient {
 			c.nextTick = e.Now + ancientTick
 		}
@@ -293,6 +301,14 @@ func (c *Client) Tick(e *Env) {
 			c.rebind()
 		}
 	}
+}
+
+// period returns a time that low-bandwidth mode makes longer by a factor.
+func (c *Client) period(usual, factor int64) int64 {
+	if c.lowBandwidth {
+		return factor * usual
+	}
+	return usual
 }
 
 // cleanUp removes unused paths, old reports of the external endpoint, and silent peers.

@@ -23,6 +23,9 @@ const (
 	pushWithPath   = 120_000 // between two pushes of direct paths to a trusted peer that is reached directly
 	pushWithout    = 15_000  // the same for a peer that is reached through a relay
 
+	// In low-bandwidth mode, these periods are so many times as long (node/Node.cpp:340 and 389, node/Peer.cpp:209, node/Multicaster.cpp:280).
+	slowTicks, slowConfigs, slowPushes, slowGathers = 5, 64, 16, 3
+
 	ancientTick  = 6_250   // background tick of ancient clients
 	ancientHello = 120_000 // silence of the best path after which they send a HELLO
 	ancientJunk  = 19_000  // between two empty datagrams that keep their NAT open
@@ -109,6 +112,8 @@ type Family struct {
 	AES             bool  // can encrypt with AES-GMAC-SIV
 	HelloTail       bool  // HELLO carries planet and moons
 	OwnSurfaces     bool  // pushes the external addresses that others reported, too
+	// ShowsCertificate sends the certificate of each network to the roots with the multicast groups, once a minute.
+	ShowsCertificate bool
 	// Ancient clients do not know ECHO. They send a HELLO when the best path was silent for two minutes, and empty datagrams in between.
 	// They learn paths only from OK(HELLO).
 	Ancient bool
@@ -162,7 +167,11 @@ func Families() []Family {
 	f6.Name, f6.Index = "1.14", 6
 	f6.Minor, f6.Revision, f6.PathlessRetry = 14, 1, true
 
-	return []Family{f0, f0b, f1, f2, f3, f4, f5, f6}
+	f6b := f6 // 1.16
+	f6b.Name, f6b.ShowsCertificate = "1.16", true
+	f6b.Protocol, f6b.Minor, f6b.Revision = 13, 16, 0
+
+	return []Family{f0, f0b, f1, f2, f3, f4, f5, f6, f6b}
 }
 
 // FamilyByName finds a family; the error lists the names.

@@ -24,11 +24,14 @@ type joined struct {
 	routes  []byte // as in the configuration
 	updated int64  // when the last configuration arrived; 0: not since the start
 	partial []byte // the chunks of a configuration so far
+
+	multicastLimit int
+	groups         []*group // that the client has sent to
 }
 
 // keepConfigured runs in each background tick. Without an answer, a client asks in every one.
 func (c *Client) keepConfigured(e *Env) {
-	if e.Now-c.joined.updated >= configPeriod {
+	if e.Now-c.joined.updated >= c.period(configPeriod, slowConfigs) {
 		c.RequestConfig(e, c.joined.network)
 	}
 }
@@ -55,7 +58,7 @@ func (j *joined) takeChunk(chunk configChunk, now int64) {
 	certificate, _ := config.Bytes("C")
 	routes, _ := config.Bytes("RT")
 	j.own, j.routes = slices.Clone(certificate), slices.Clone(routes) // so that the rest is freed
-	j.partial, j.updated = nil, now
+	j.partial, j.updated, j.multicastLimit = nil, now, int(config.Uint("ml"))
 }
 
 // Gateway returns the address to which the configuration routes an IP address. It is ip itself if the route has no gateway.

@@ -68,6 +68,12 @@ func (m *Membership) peer(a vl1.Address) *standing {
 	return m.peers[a]
 }
 
+// hasMet reports whether the client has shown its certificate to another node, or has taken one of it.
+func (m *Membership) hasMet(a vl1.Address) bool {
+	p := m.peers[a]
+	return p != nil && (p.shown != 0 || p.tuples != nil)
+}
+
 // Configure takes the certificate from a configuration. A client takes it whatever its time is.
 func (m *Membership) Configure(config vl2.Dictionary) { m.own, _ = config.Bytes("C") }
 

@@ -107,6 +107,8 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 		c.heard(e, p, r, pkt.Hops(), v)
 	case vl1.VerbFrame:
 		c.onFrame(e, p, r, pkt)
+	case vl1.VerbMulticastFrame:
+		c.onMulticast(e, p, r, pkt)
 	case vl1.VerbNetworkCredentials:
 		if c.joined != nil {
 			c.onCredentials(e, p, r, pkt)
@@ -209,12 +211,17 @@ func (c *Client) onOK(e *Env, p *path, r *peer, pkt vl1.Packet) {
 			if err != nil {
 				return
 			}
+			if id.Address == c.addr {
+				c.answer = Answer{From: p.addr, At: e.Now}
+			}
 			if known := c.addPeer(id); known != nil {
 				c.resolved(e, known)
 			}
 		}
 	case vl1.VerbNetworkConfigRequest:
 		c.onConfig(e, r, pkt, body)
+	case vl1.VerbMulticastGather:
+		c.onGathered(e, body)
 	}
 	c.heard(e, p, r, pkt.Hops(), vl1.VerbOK)
 }

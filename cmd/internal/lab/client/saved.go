@@ -13,6 +13,8 @@ type Saved struct {
 	config      held
 	certificate []byte
 	routes      []byte
+
+	multicastLimit int
 }
 
 // savedPeer is a file in peers.d.
@@ -25,7 +27,7 @@ type savedPeer struct {
 func (c *Client) Save() *Saved {
 	s := &Saved{peers: slices.Clone(c.saved), config: c.config}
 	if c.joined != nil {
-		s.certificate, s.routes = c.joined.own, c.joined.routes
+		s.certificate, s.routes, s.multicastLimit = c.joined.own, c.joined.routes, c.joined.multicastLimit
 	}
 	for _, r := range c.peers {
 		if r.root {
@@ -43,7 +45,7 @@ func (c *Client) Save() *Saved {
 func (c *Client) load(s *Saved) {
 	c.saved, c.config = slices.Clone(s.peers), s.config
 	if c.joined != nil {
-		c.joined.own, c.joined.routes = s.certificate, s.routes
+		c.joined.own, c.joined.routes, c.joined.multicastLimit = s.certificate, s.routes, s.multicastLimit
 	}
 }
 

@@ -97,7 +97,7 @@ func (c *Client) hello(e *Env, r *peer, s Socket, to netip.AddrPort) {
 	if r.root {
 		c.startWait(e.Now)
 	}
-	if c.fam.HelloEverywhere {
+	if c.fam.HelloEverywhere && !c.lowBandwidth { // node/Peer.cpp:456
 		s = anySocket
 	}
 	c.emit(e, s, to, 0, pkt)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -25,15 +26,27 @@ func (c *Client) subscribe(e *Env) {
 		return
 	}
 	c.subscribed.next = e.Now + announcePeriod
+	if c.lowBandwidth { // it announces only a new group
+		c.subscribed.next = math.MaxInt64
+	}
 	for i, net := range c.networks {
 		groups := c.groups(vl2.NetworkID(net), c.subscribed.ipv4[i])
 		for _, r := range c.peers {
 			if r.root || r.addr == vl2.NetworkID(net).Controller() {
+				c.showCertificateUpstream(e, r.addr)
 				pkt := vl1.AppendMulticastLike(c.begin(e, r.addr, vl1.VerbMulticastLike), groups[:]...)
 				c.send(e, vl1.Compress(pkt, e.unpack[:]), false)
 				c.stats.Likes++
 			}
 		}
+	}
+}
+
+// showCertificateUpstream sends the certificate to a root that has exchanged no credentials with the client
+// (Network::_sendUpdatesToMembers in node/Network.cpp of 1.16.0).
+func (c *Client) showCertificateUpstream(e *Env, root vl1.Address) {
+	if j := c.joined; c.fam.ShowsCertificate && j != nil && j.own != nil && !j.hasMet(root) {
+		c.send(e, append(c.begin(e, root, vl1.VerbNetworkCredentials), j.Credentials()...), false)
 	}
 }
 

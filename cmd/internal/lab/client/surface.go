@@ -68,13 +68,16 @@ func (c *Client) resetScope(e *Env, r *peer, scope vl1.Scope, mine netip.AddrPor
 func (c *Client) pushPaths(e *Env, p *path, r *peer, hops uint8) {
 	every := int64(pushWithout)
 	if hops == 0 {
-		every = pushWithPath
+		every = c.period(pushWithPath, slowPushes)
 	}
 	if e.Now-r.lastPushOut < every {
 		return
 	}
 	r.lastPushOut = e.Now
 	list := e.pushed[:0]
+	for _, at := range c.local {
+		list = append(list, vl1.DirectPath{Endpoint: at})
+	}
 	for _, s := range c.surfaces {
 		if d := (vl1.DirectPath{Endpoint: s.mine}); c.fam.OwnSurfaces && !slices.Contains(list, d) && len(list) < maxPushed {
 			list = append(list, d)

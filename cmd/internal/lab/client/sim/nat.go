@@ -47,7 +47,8 @@ type NAT struct {
 	// that was silent longest.
 	Ports []uint16
 	First int
-	// KeepsPorts makes the external port that of the sender, in place of one of Ports. It is not for a symmetric NAT.
+	// KeepsPorts makes the external port that of the sender, in place of one of Ports, unless another sender has it. It is not for a
+	// symmetric NAT.
 	KeepsPorts bool
 	// Answered makes the NAT behave like the connection tracking of Linux, if it is not 0. It is the timeout, in ms, after the last datagram
 	// in either direction, once the remote endpoint has answered.
@@ -125,7 +126,8 @@ func (n *NAT) renew(now int64, m *mapping, o *opening) {
 // port returns an external port for a new mapping.
 func (n *NAT) port(now int64, local netip.AddrPort) uint16 {
 	n.maps = slices.DeleteFunc(n.maps, func(m mapping) bool { return now > m.until })
-	if n.KeepsPorts {
+	isTaken := func(m mapping) bool { return m.port == local.Port() && m.local.Addr().Is4() == local.Addr().Is4() }
+	if n.KeepsPorts && !slices.ContainsFunc(n.maps, isTaken) {
 		return local.Port()
 	}
 	for range n.Ports {
