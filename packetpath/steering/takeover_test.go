@@ -2,6 +2,7 @@ package steering
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,5 +44,21 @@ func TestNoticeWithoutTakeover(t *testing.T) {
 	got := problem.Texts(otherRootProblems([]packetpath.OtherRoot{{Root: 1, Verdict: packetpath.RootSilent}}, false))
 	if len(got) != 1 || !strings.Contains(got[0], "rescue_rate is 0") {
 		t.Errorf("notices %q do not say that nobody takes over", got)
+	}
+}
+
+func TestCapacityProblems(t *testing.T) {
+	for _, c := range []struct {
+		isOverloaded bool
+		slow         int
+		want         []*problem.Kind
+	}{
+		{},
+		{isOverloaded: true, want: []*problem.Kind{problem.MemberOverloaded}},
+		{slow: 3, want: []*problem.Kind{problem.StandbysMissing}},
+	} {
+		if got := capacityProblems(c.isOverloaded, c.slow, 10); !slices.EqualFunc(got, c.want, problem.Problem.Is) {
+			t.Errorf("overloaded %v, %d without a standby: %q", c.isOverloaded, c.slow, got)
+		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/snapshot/agent"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -173,6 +174,9 @@ func TestHistoryHasALimitInBytes(t *testing.T) {
 		found := r.copier().report()
 		if !found.Limited || found.ChangesBytes > minHistoryBytes || !found.RestorableFrom.After(began) {
 			r.Fatalf("%+v", found)
+		}
+		if all := shortenedHistories([]admin.BackupCopy{found}); len(all) != 1 || !all[0].Is(problem.BackupHistoryLimited) {
+			r.Errorf("the problems are %q", all)
 		}
 		r.expect(r.momentAfter(found.RestorableFrom.Add(time.Second)))
 		r.stop()

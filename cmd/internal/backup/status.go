@@ -195,7 +195,10 @@ func bestOf(copies []admin.BackupCopy) (best *admin.BackupRestorable) {
 
 // reminders returns what needs the operator, although the backups work.
 func (s *Service) reminders(copies []admin.BackupCopy) []problem.Problem {
-	all := keyReminders(s.o.Cluster.View().State(), s.o.Dir.Path)
+	return append(keyReminders(s.o.Cluster.View().State(), s.o.Dir.Path), shortenedHistories(copies)...)
+}
+
+func shortenedHistories(copies []admin.BackupCopy) (all []problem.Problem) {
 	for _, c := range copies {
 		if c.Limited {
 			all = append(all, problem.BackupHistoryLimited.Newf(c.Where,

@@ -47,3 +47,27 @@ func TestHealth(t *testing.T) {
 		}
 	}
 }
+
+func TestFailuresOfCopies(t *testing.T) {
+	log, err := fsm.New(fsm.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	late := 2 * lateAfter.Seconds()
+	for name, c := range map[string]struct {
+		backups admin.BackupCopy
+		want    []*problem.Kind
+	}{
+		"all is well":                  {},
+		"a failure of a moment":        {backups: admin.BackupCopy{Problem: "no space", Behind: 1}},
+		"a store that fails":           {admin.BackupCopy{Problem: "no space", Behind: late}, []*problem.Kind{problem.BackupFailing}},
+		"a second cluster that fails":  {admin.BackupCopy{Kind: admin.CopyCluster, Problem: "no answer"}, []*problem.Kind{problem.BackupToSecondClusterFailing}},
+		"a slow store":                 {admin.BackupCopy{Behind: late}, []*problem.Kind{problem.BackupBehind}},
+		"another history":              {admin.BackupCopy{Others: &[]admin.BackupHistory{{}}}, []*problem.Kind{problem.BackupSecondHistory}},
+		"another history that is over": {backups: admin.BackupCopy{Others: &[]admin.BackupHistory{{Ended: true}}}},
+	} {
+		if got := failures(log.View().State(), []admin.BackupCopy{c.backups}, lateAfter); !slices.EqualFunc(got, c.want, problem.Problem.Is) {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/upgrade"
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/problem"
 )
@@ -25,7 +27,7 @@ func (m *member) problemsAndBackup(ctx context.Context) ([]problem.Problem, *adm
 
 // ownProblems has the sources of all problems that are declared with [problem.StatusProblems]. It does not wait.
 func (m *member) ownProblems() []problem.Problem {
-	all := slices.Concat(m.cluster.ListProblems(), m.networks.ListProblems(), m.planetProblems(),
+	all := slices.Concat(m.cluster.ListProblems(), m.networks.ListProblems(), planetProblems(m.cluster.View().State(), m.dir),
 		problem.ConfiguredStoreFailing.If("", m.backups.Problem(m.cluster.View().Clock().Now())))
 	if m.spare != nil { // nil in tests, where members share a machine
 		all = slices.Concat(all, missingAddresses(m.cfg.Listen), m.reachProblems())
@@ -106,12 +108,11 @@ func (a answers) Members(ctx context.Context) (*admin.Members, error) {
 }
 
 // planetProblems returns the problems of the planet and of the key that signs it.
-func (m *member) planetProblems() (all []problem.Problem) {
-	state := m.cluster.View().State()
+func planetProblems(state *fsm.State, dir *datadir.Dir) (all []problem.Problem) {
 	if state.Planet == nil {
 		all = append(all, problem.PlanetMissing.New("", "no planet is published"))
 	}
-	if m.dir.SigningKey == nil && m.dir.Created {
+	if dir.SigningKey == nil && dir.Created {
 		all = append(all, problem.PlanetKeyMissing.New("", "the planet's signing key is missing"))
 	}
 	hasBackup := state.Backups.Last.Taken != 0 // otherwise the missing backup is the problem

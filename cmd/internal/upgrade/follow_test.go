@@ -1,8 +1,11 @@
 package upgrade
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // TestWhenToFollow looks at another root once a minute. Its plan asks for three minutes without trouble.
@@ -58,5 +61,16 @@ func TestSilentRootIsAskedLessOften(t *testing.T) {
 	}
 	if w.problems != nil {
 		t.Errorf("problems %q, want none: the root has offered nothing", w.problems)
+	}
+}
+
+func TestWaitForTheOtherRootIsReported(t *testing.T) {
+	var w watched
+	offering := &otherRoot{standing: &standing{Offer: "first", Plan: &plan{Bake: time.Hour}}}
+	for _, want := range []string{"does not follow its upgrade yet", "follows in 1h"} {
+		w.saw(offering, true, time.Now())
+		if len(w.problems) != 1 || !w.problems[0].Is(problem.UpgradeWaiting) || !strings.Contains(w.problems[0].Text, want) {
+			t.Errorf("problems %q, want one with %q", w.problems, want)
+		}
 	}
 }

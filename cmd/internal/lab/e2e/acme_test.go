@@ -209,4 +209,8 @@ func TestAuthorityAsksForAPause(t *testing.T) {
 	if time.Until(next) < 23*time.Hour || attempts.Load() != first {
 		t.Errorf("%d requests, and %d with the first leader: %s", attempts.Load(), first, pages.Problem)
 	}
+	status, _ := s.command("status", "-o", "json").Output() // it fails, too
+	if !strings.Contains(string(status), `"portal-order-failing"`) {
+		t.Errorf("the status lacks the problem: %s", status)
+	}
 }

@@ -1,6 +1,7 @@
 package world
 
 import (
+	"bytes"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -8,6 +9,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -82,8 +84,52 @@ func causedInFleet(cause func(*twoRoots)) stage {
 	}}
 }
 
-// injected is a stage without the real cause. why completes the sentence "injected, because".
-func injected(why string) stage { return stage{whyInjected: why} }
+// glimpsed is a stage for a problem that lasts only moments, or that the status shows as a detail of another one. A member must list it
+// during its cause, or within a minute after it.
+func glimpsed(members int, cause func(*lan)) stage {
+	return stage{detect: func(t *testing.T, kind *problem.Kind) {
+		inLAN(t, members, func(l *lan) { l.awaitGlimpse(kind, func() { cause(l) }) })
+	}}
+}
+
+// glimpsedInFleet is glimpsed with two clusters and some devices.
+func glimpsedInFleet(cause func(*twoRoots)) stage {
+	return stage{detect: func(t *testing.T, kind *problem.Kind) {
+		withClients(t, 1, []uint16{clientPort, 443}, func(f *twoRoots) { f.awaitGlimpse(kind, func() { cause(f) }) })
+	}}
+}
+
+// detectedLater is a stage for a problem of certificates, whose detector is asked about a time that a world would take too long to reach.
+func detectedLater(by time.Duration) stage {
+	return stage{detect: func(t *testing.T, kind *problem.Kind) {
+		inWorld(t, 1, 1, nil, func(w *world) {
+			authority := w.leader().Cluster.Authority
+			now, later := authority.ListProblems(time.Now()), authority.ListProblems(time.Now().Add(by))
+			if len(now) > 0 || len(later) != 1 || !later[0].Is(kind) {
+				t.Errorf("the problems are %q now, and %q after %v", codesOf(now), codesOf(later), by)
+			}
+		})
+	}}
+}
+
+// testedIn is a stage for a problem whose cause a world cannot have. A test of another package makes the cause, and finds the problem.
+func testedIn(directory, test string) stage {
+	return stage{detect: func(t *testing.T, _ *problem.Kind) {
+		files, _ := filepath.Glob(filepath.Join("../../../..", directory, "*_test.go")) // the pattern is valid
+		hasTest := func(file string) bool {
+			text, err := os.ReadFile(file)
+			return err == nil && bytes.Contains(text, []byte("\nfunc "+test+"("))
+		}
+		if !slices.ContainsFunc(files, hasTest) {
+			t.Errorf("%s has no %s: name the test that runs the detector now", directory, test)
+		}
+	}}
+}
+
+// untested is a stage for a problem whose detector no test runs. Add none.
+func untested(why string) stage {
+	return stage{detect: func(t *testing.T, _ *problem.Kind) { t.Skip("no test runs the detector, because " + why) }}
+}
 
 // withoutEvent marks a stage whose cause keeps the leader from sending events.
 func (s stage) withoutEvent(why string) stage {
@@ -91,13 +137,7 @@ func (s stage) withoutEvent(why string) stage {
 	return s
 }
 
-// Common reasons for an injection.
-const (
-	needsMachine = "the members of a world share one machine, and do not examine it"
-	needsProcess = "only a member with a process of its own takes part in upgrades"
-	needsPortal  = "the portal needs real connections"
-	isBrief      = "the member leaves this state by itself within seconds"
-)
+const daemonDirectory = "cmd/internal/daemon"
 
 func logStages() map[*problem.Kind]stage {
 	return map[*problem.Kind]stage{
@@ -105,32 +145,27 @@ func logStages() map[*problem.Kind]stage {
 			machine := l.leader().Cluster.FSM
 			machine.Apply(&raft.Log{Index: machine.View().State().Index + 1, Type: raft.LogCommand, Data: []byte{0xff, 0xff, 0xff}})
 		}).withoutEvent("a halted log takes no event"),
-		problem.LogUnwritable: injected("a world has no disk that fails"),
-		problem.DiskLow:       injected(needsMachine),
+		problem.LogUnwritable: untested("a whole member has no disk that fails. TestFullDiskOfASingleMember has the error that it reports"),
+		problem.DiskLow: causedAlone(func(l *lan) {
+			l.hosts[0].restartWith(func(m *incarnation) { m.simulation.Platform.DiskFree = func() uint64 { return 500 << 20 } })
+		}),
 		problem.StateDiffers: caused(2, func(l *lan) *host {
 			l.diverge(l.follower())
 			return l.leader().host
 		}),
 		problem.CatchingUp:  caused(1, (*lan).addCutOffMember).withoutEvent("the leader does not reach the member"),
-		problem.LogOutdated: injected("it is a detail of data-directory-old until the member is readmitted"),
-		problem.Fenced:      injected(isBrief),
+		problem.LogOutdated: glimpsed(3, (*lan).startWithAnOldDirectory),
+		problem.Fenced:      {detect: detectFence},
 		problem.NoLeader: caused(2, func(l *lan) *host {
 			l.hosts[1].kill()
 			return l.hosts[0]
 		}).withoutEvent("only a leader sends events"),
-		problem.StartUnconfirmed: injected(isBrief),
+		problem.StartUnconfirmed: glimpsed(3, func(l *lan) { l.follower().restartWith(nil) }),
 		problem.RecordUnreadable: causedAlone(func(l *lan) {
 			l.change(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: records.LastDrill.Name, Value: `{"at": 7}`}}}})
 		}),
-		problem.MemberRepairing: injected(isBrief),
-		problem.MemberRepaired: caused(3, func(l *lan) *host {
-			h := l.follower()
-			h.stop()
-			l.emptyDatabase(h)
-			h.start()
-			l.settle()
-			return h
-		}),
+		problem.MemberRepairing: glimpsed(3, func(l *lan) { l.startWithAnEmptyDatabase() }),
+		problem.MemberRepaired:  caused(3, (*lan).startWithAnEmptyDatabase),
 		problem.MemberLogLost: caused(3, func(l *lan) *host {
 			h := l.follower()
 			h.stop()
@@ -138,17 +173,12 @@ func logStages() map[*problem.Kind]stage {
 			l.ending.Go(func() { _ = h.tryStart(3 * time.Minute) }) // it waits to be readmitted
 			return l.leader().host
 		}),
-		problem.DataDirectoryCopied: injected("a world has one machine for each member"),
+		problem.DataDirectoryCopied: caused(3, func(l *lan) *host {
+			l.startCopyOf(l.follower())
+			return l.leader().host
+		}),
 		problem.DataDirectoryOld: caused(3, func(l *lan) *host {
-			h, old := l.follower(), filepath.Join(l.memory(), "old")
-			h.stop()
-			l.must(copyDir(h.dir, old))
-			h.start()
-			l.settle()
-			time.Sleep(30 * time.Second)
-			h.stop()
-			h.dir = old
-			h.start()
+			l.startWithAnOldDirectory()
 			return l.leader().host
 		}),
 	}
@@ -160,7 +190,10 @@ func memberStages() map[*problem.Kind]stage {
 			l.follower().kill()
 			return l.leader().host
 		}),
-		problem.MemberSilent:    injected(isBrief),
+		problem.MemberSilent: glimpsed(3, func(l *lan) {
+			l.change(&fsm.Set{Key: "member_lost_after", Value: "0s"})
+			l.follower().kill()
+		}),
 		problem.MemberUnstarted: causedAlone(func(l *lan) { l.addHost(0) }),
 		problem.MemberDrained: caused(2, func(l *lan) *host {
 			_, err := l.leader().API().SetDrain(l.ctx, l.hosts[1].name, true, admin.DrainOptions{})
@@ -175,19 +208,23 @@ func memberStages() map[*problem.Kind]stage {
 			notADirectory := l.writeFile(filepath.Join(l.memory(), "file"), nil)
 			l.hosts[0].restartWith(func(m *incarnation) { m.cfg.Join.ReturnFile = filepath.Join(notADirectory, "return") })
 		}),
-		problem.ClusterPortClosed: injected("a world cuts TCP by the direction of packets, not of connections"),
-		problem.MembersNotFound:   injected("it is a detail of no-leader or catching-up, which the same cause makes"),
+		problem.ClusterPortClosed: glimpsed(3, (*lan).closeClusterPort),
+		problem.MembersNotFound: glimpsed(2, func(l *lan) {
+			l.hosts[0].kill()
+			l.hosts[1].kill()
+			l.hosts[0].start()
+		}),
 		problem.LinkBlocked: caused(2, func(l *lan) *host {
 			l.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to.Port() == clusterPort })
 			return l.follower()
 		}),
-		problem.CAInvalid:         injected("a CA lasts for years"),
-		problem.MemberCertificate: injected("a certificate lasts for weeks"),
+		problem.CAInvalid:         detectedLater(100 * 365 * 24 * time.Hour),
+		problem.MemberCertificate: detectedLater(365 * 24 * time.Hour),
 		problem.ClockWrong: caused(3, func(l *lan) *host {
 			l.setClocks([]*host{l.follower()}, time.Hour, false)
 			return l.leader().host
 		}),
-		problem.ClusterTimeAhead: injected("it needs a feature level below 4"),
+		problem.ClusterTimeAhead: untested("it needs a feature level below 4"),
 	}
 }
 
@@ -205,14 +242,25 @@ func endpointStages() map[*problem.Kind]stage {
 				find(f.hosts[0])
 			})
 		}},
-		problem.EndpointDeserted:     injected("the members of a world find the reason by probing, and report endpoint-unreached"),
-		problem.EndpointDropped:      injected("the devices of a world leave a dropped endpoint within seconds"),
-		problem.EndpointUnserved:     injected(needsMachine),
-		problem.AddressLost:          injected(needsMachine),
-		problem.ListenAddressMissing: injected(needsMachine),
+		problem.EndpointDeserted: glimpsedInFleet(func(f *twoRoots) {
+			time.Sleep(time.Minute)
+			f.setFirewall(func(_, to netip.AddrPort, betweenMembers bool) bool {
+				return !betweenMembers && f.owner(to) == f.hosts[0]
+			})
+		}),
+		problem.EndpointDropped: glimpsedInFleet(func(f *twoRoots) {
+			h := f.busiest()
+			at := f.busiestEndpoint(h)
+			h.kill()
+			h.ports = slices.DeleteFunc(slices.Clone(h.ports), func(port uint16) bool { return port == at.Port() })
+			h.start()
+		}),
+		problem.EndpointUnserved:     testedIn(daemonDirectory, "TestReach"),
+		problem.AddressLost:          testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
+		problem.ListenAddressMissing: testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
 		problem.CannotRelay:          withoutRelays(func(f *twoRoots) *world { return f.world }, problem.CannotRelay),
-		problem.MemberOverloaded:     injected("it needs a crowd, as in TestOverloadEnds"),
-		problem.StandbysMissing:      injected("it needs a crowd, as in TestLackOfStandbysIsReported"),
+		problem.MemberOverloaded:     testedIn("packetpath/steering", "TestCapacityProblems"),
+		problem.StandbysMissing:      testedIn("packetpath/steering", "TestCapacityProblems"),
 		problem.NoHeadroom: caused(2, func(l *lan) *host {
 			began := time.Now()
 			for _, h := range l.hosts {
@@ -240,13 +288,13 @@ func endpointStages() map[*problem.Kind]stage {
 				}
 			})
 		}),
-		problem.PlanetMissing: injected("the first member publishes a planet when it starts"),
+		problem.PlanetMissing: testedIn(daemonDirectory, "TestProblemsOfThePlanet"),
 		problem.PlanetLacksMember: caused(1, func(l *lan) *host {
 			_, err := l.leader().Cluster.SetSetting(l.ctx, "planet_auto", "off")
 			l.must(err)
 			return l.addMember(0)
 		}),
-		problem.PlanetKeyMissing: injected("only the process that has created the data directory reports it"),
+		problem.PlanetKeyMissing: testedIn(daemonDirectory, "TestProblemsOfThePlanet"),
 		problem.PlanetKeyUnsaved: causedAlone(func(l *lan) {
 			_, err := l.leader().Backups.NoteBackup(l.ctx, admin.Backup{Taken: time.Now(), Index: 1, Where: "a file without secrets"})
 			l.must(err)
@@ -278,9 +326,9 @@ func configurationStages() map[*problem.Kind]stage {
 		problem.PortClash: configured(func(c *daemon.Config, _ string) {
 			c.HTTP.Listen, c.Frontends.Listen = local, []netip.AddrPort{local}
 		}),
-		problem.BuffersSmall:        injected(needsMachine),
-		problem.EndpointUnsuitable:  injected(needsMachine),
-		problem.ExpressFailing:      injected(needsMachine),
+		problem.BuffersSmall:        testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
+		problem.EndpointUnsuitable:  untested("it needs a machine with a temporary address"),
+		problem.ExpressFailing:      testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
 		problem.RestoreSettingsLeft: configured(func(c *daemon.Config, directory string) { c.Restore.From = directory }),
 	}
 }
@@ -343,7 +391,7 @@ func backupStages() map[*problem.Kind]stage {
 			l.must(err)
 		}),
 		problem.RecoveryKeyUnconfirmed: causedAlone(func(l *lan) { l.setBackups(nil) }),
-		problem.BackupHistoryLimited:   injected("it takes megabytes of changes"),
+		problem.BackupHistoryLimited:   testedIn("cmd/internal/backup", "TestHistoryHasALimitInBytes"),
 		problem.BackupFailing: causedAlone(func(l *lan) {
 			store := l.memory()
 			l.setBackups(&admin.BackupStore{Where: store})
@@ -353,16 +401,16 @@ func backupStages() map[*problem.Kind]stage {
 			_, err := l.leader().Copies.BackupStatus(l.ctx) // checks the store now
 			l.must(err)
 		}),
-		problem.BackupToSecondClusterFailing: injected("in a world it is a detail of second-cluster-down"),
-		problem.BackupBehind:                 injected("a world has no store that is slow"),
-		problem.BackupOverdue:                injected("in a world it is a detail of backup-failing"),
-		problem.BackupSecondHistory:          injected("a world has one machine for each member"),
+		problem.BackupToSecondClusterFailing: testedIn("cmd/internal/backup", "TestFailuresOfCopies"),
+		problem.BackupBehind:                 testedIn("cmd/internal/backup", "TestFailuresOfCopies"),
+		problem.BackupOverdue:                {detect: detectOverdueBackup},
+		problem.BackupSecondHistory:          testedIn("cmd/internal/backup", "TestFailuresOfCopies"),
 		problem.DrillFailed:                  causedAlone(func(l *lan) { l.noteDrill("the archive is damaged") }),
-		problem.RestoreTrial:                 injected("a world has one machine for each member"),
+		problem.RestoreTrial:                 testedIn("cmd/internal/backup", "TestTrialRecognizesItself"),
 		problem.ConfiguredStoreFailing: configured(func(c *daemon.Config, directory string) {
 			c.Backup.Store, c.Backup.MaxAge = directory, time.Second
 		}),
-		problem.ConfiguredStoreUnwritable: injected(needsMachine),
+		problem.ConfiguredStoreUnwritable: testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
 	}
 }
 
@@ -395,11 +443,11 @@ func upgradeStages() map[*problem.Kind]stage {
 			})
 			return l.leader().host
 		}),
-		problem.UpgradeNotFinalized:   injected("events about problems need a finalized upgrade, and no later feature level exists"),
-		problem.RootctlTooOld:         injected(needsProcess),
-		problem.UpgradeWaiting:        injected(needsProcess),
-		problem.UpgradeNotFollowed:    injected(needsProcess),
-		problem.UpgradeCatchUpFailing: injected(needsProcess),
+		problem.UpgradeNotFinalized:   testedIn("cmd/internal/upgrade", "TestUpgradeThatIsNotFinalized"),
+		problem.RootctlTooOld:         testedIn("cmd/internal/upgrade", "TestOldRootctlIsReported"),
+		problem.UpgradeWaiting:        testedIn("cmd/internal/upgrade", "TestWaitForTheOtherRootIsReported"),
+		problem.UpgradeNotFollowed:    testedIn("cmd/internal/rootctl", "TestRemovedKeyIsNotFollowed"),
+		problem.UpgradeCatchUpFailing: untested("it needs a member with a process of its own that refuses the program of its cluster"),
 		problem.UpgradeKeyLost: causedAlone(func(l *lan) {
 			keys := l.newUpgradeKeys()
 			noteKeys(l, "1", records.MemberKeys{Member: "m1", File: keys})
@@ -490,14 +538,14 @@ func networkStages() map[*problem.Kind]stage {
 			o.pi2.mu.Unlock()
 			time.Sleep(2 * time.Minute)
 		}),
-		problem.ServiceTargetDown: injected("members connect to targets through the real network"),
+		problem.ServiceTargetDown: testedIn("packetpath/forward", "TestHealth"),
 	}
 }
 
 func webStages() map[*problem.Kind]stage {
 	return map[*problem.Kind]stage{
-		problem.PortalUnreached:    injected(needsPortal),
-		problem.PortalOrderFailing: injected(needsPortal),
+		problem.PortalUnreached:    testedIn("cmd/internal/lab/e2e", "TestBesideNginx"),
+		problem.PortalOrderFailing: testedIn("cmd/internal/lab/e2e", "TestAuthorityAsksForAPause"),
 		problem.PortalCertificateExpiring: causedAlone(func(l *lan) {
 			file := l.writeFile(filepath.Join(l.memory(), "console.pem"), l.expiredCertificate())
 			l.hosts[0].restartWith(func(m *incarnation) { m.cfg.Console.Certificate, m.cfg.Console.Key = file, file })
@@ -505,13 +553,6 @@ func webStages() map[*problem.Kind]stage {
 		// The event that these fail to take is about the backups, which are off.
 		problem.WebhookFailing:  causedAlone(func(l *lan) { l.addWebhook("broken.example") }),
 		problem.WebhookDisabled: causedAlone(func(l *lan) { l.addWebhook("gone.example") }),
-	}
-}
-
-func (w *world) must(err error) {
-	w.Helper()
-	if err != nil {
-		w.Fatal(err)
 	}
 }
 
@@ -545,6 +586,91 @@ func (w *world) newUpgradeKeys() string {
 	public, _, err := minisign.GenerateKey(rand.Reader)
 	w.must(err)
 	return program.Trust{Keys: program.Keys{public}}.Text()
+}
+
+// startWithAnEmptyDatabase damages the log of a follower, and returns that when it has repaired itself.
+func (l *lan) startWithAnEmptyDatabase() *host {
+	h := l.follower()
+	h.stop()
+	l.emptyDatabase(h)
+	h.start()
+	l.settle()
+	return h
+}
+
+// startWithAnOldDirectory takes a follower back to an earlier copy of its files.
+func (l *lan) startWithAnOldDirectory() {
+	h, old := l.follower(), filepath.Join(l.memory(), "old")
+	h.stop()
+	l.must(copyDir(h.dir, old))
+	h.start()
+	l.settle()
+	time.Sleep(30 * time.Second)
+	h.stop()
+	h.dir = old
+	h.start()
+}
+
+// startCopyOf runs the files of a member on a second machine, too.
+func (l *lan) startCopyOf(h *host) {
+	twin := l.hostAt(len(l.hosts) + 1)
+	twin.w, twin.name, twin.dir, twin.logs = l.world, h.name, filepath.Join(l.memory(), "0"), new(tail)
+	twin.place = l.place(h.city, true, twin.v4, twin.v6)
+	h.stop()
+	l.must(copyDir(h.dir, twin.dir))
+	h.start()
+	l.settle()
+	twin.start()
+	l.closers = append(l.closers, twin.stop)
+}
+
+// closeClusterPort restarts a follower behind a firewall that lets it call the others, but admits no call.
+func (l *lan) closeClusterPort() {
+	h := l.follower()
+	h.stop()
+	l.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to.String() == h.address() })
+	h.prepare = func(m *incarnation) {
+		m.simulation.Platform.ListenTCP = func(context.Context, string) (net.Listener, error) {
+			elsewhere, err := m.sharedTCP(1)
+			return unreachedListener{elsewhere, net.TCPAddrFromAddrPort(m.cfg.Cluster.Listen)}, err
+		}
+	}
+	h.start()
+}
+
+// unreachedListener claims an address whose connections do not arrive at it.
+type unreachedListener struct {
+	net.Listener
+	claimed net.Addr
+}
+
+func (l unreachedListener) Addr() net.Addr { return l.claimed }
+
+// detectFence needs distance, because a member is fenced only until it has a new epoch.
+func detectFence(t *testing.T, kind *problem.Kind) {
+	inWorld(t, 1, 3, []int{amsterdam, dallas, johannesburg}, func(w *world) {
+		h := w.hosts[(slices.Index(w.hosts, w.leader().host)+1)%len(w.hosts)]
+		w.isolate(h, true)
+		time.Sleep(time.Minute)
+		w.awaitGlimpse(kind, func() { w.isolate(h, false) })
+	})
+}
+
+// detectOverdueBackup lets a month pass at once. The problem ends with the next backup.
+func detectOverdueBackup(t *testing.T, kind *problem.Kind) {
+	inLAN(t, 1, func(l *lan) {
+		l.setBackups(&admin.BackupStore{Where: l.memory()})
+		time.Sleep(time.Minute)
+		isListed := func() bool {
+			all, _ := l.leader().Copies.Summary(l.ctx)
+			return slices.Contains(codesOf(all), kind.Code)
+		}
+		if isListed() {
+			t.Error("a backup that has just been made is overdue")
+		}
+		l.setClocks(l.hosts, 30*24*time.Hour, false)
+		l.until("the backup is overdue", time.Minute, isListed)
+	})
 }
 
 // addCutOffMember joins a member, and starts it without a connection to the others.

@@ -1,7 +1,6 @@
 package world
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,20 +20,22 @@ import (
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/console"
 	"github.com/rootd/rootd/transport/problem"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // stage makes a member have one kind of problem. The stages are in problems_stages_test.go.
 type stage struct {
-	// run makes the cause in a world of its own, and calls find with a member that has the problem. nil: the problem is injected.
+	// run makes the cause in a world of its own, and calls find with a member that has the problem.
 	run func(t *testing.T, find func(*host))
-	// whyInjected says why a world cannot have the cause. The problem is then put into the list of a member by the test.
-	whyInjected string
+	// detect is in place of run, if a world cannot keep the problem in the status. It checks only the detector. The places are then
+	// checked with an injected problem.
+	detect func(t *testing.T, kind *problem.Kind)
 	// whyNoEvent says why the cause keeps the leader from sending an event. The webhook is then checked with an injected problem.
 	whyNoEvent string
 }
 
 // TestEachProblemIsInAllPlaces stages each declared problem, and finds it in status, doctor, the console, the metric and a webhook.
-// With -v it names those that are injected.
+// With -v it names those that are injected, and skips those whose detectors no test runs.
 func TestEachProblemIsInAllPlaces(t *testing.T) {
 	all := stages()
 	for _, kind := range problem.Kinds() {
@@ -55,9 +57,11 @@ func TestEachProblemIsInAllPlaces(t *testing.T) {
 				})
 			})
 		}
-		if why := cmp.Or(s.whyInjected, s.whyNoEvent); why != "" {
+		if s.detect != nil {
+			t.Run(kind.Code+",detector", func(t *testing.T) { s.detect(t, kind) })
+		}
+		if s.detect != nil || s.whyNoEvent != "" {
 			t.Run(kind.Code+",injected", func(t *testing.T) {
-				t.Log("injected, because " + why)
 				inWorld(t, 1, 1, nil, func(w *world) {
 					h := w.hosts[0]
 					h.restartWith(func(m *incarnation) {
@@ -104,6 +108,27 @@ func (h *host) awaitProblem(kind *problem.Kind) problem.Problem {
 			h.w.Fatalf("the status of %s lacks %s: %#v", h.name, kind.Code, all)
 		}
 	}
+}
+
+// awaitGlimpse makes a cause, and waits until a member has listed a problem that none had before.
+func (w *world) awaitGlimpse(kind *problem.Kind, cause func()) {
+	w.Helper()
+	hosts := slices.Clone(w.hosts)
+	isListed := func() bool {
+		return slices.ContainsFunc(hosts, func(h *host) bool {
+			l := h.running()
+			return l != nil && l.problemTexts(kind) != nil
+		})
+	}
+	if isListed() {
+		w.Fatalf("%s is listed before its cause", kind.Code)
+	}
+	ctx, cancel := context.WithCancel(w.Context())
+	defer cancel()
+	var wasListed atomic.Bool
+	w.ending.Go(func() { wasListed.Store(wait.Until(ctx, 5*time.Millisecond, isListed)) })
+	cause()
+	w.until("a member lists "+kind.Code, time.Minute, wasListed.Load)
 }
 
 // findProblem waits until the status lists a problem. Then doctor, the console and the metric must have it, too.
