@@ -94,6 +94,10 @@ lint: ## Check format, vet, linters, import arrows, the heads of if in new code
 api: ## Check that the exported Go API is compatible with the promised one
 	@GO=$(GO) scripts/api.sh
 
+.PHONY: stories
+stories: ## Run the stories of faults in virtual time [STORY=faults/kill] [SEED=1-10] [DEVICE=laptop]
+	@$(MAKE) replay ARGS='-stories "$(or $(STORY),all)" $(ARGS)'
+
 .PHONY: replay
 replay: ## Deal the lab's faults to whole members in virtual time; a seed repeats exactly [SEED=1] [DEVICE=strict1] [ARGS=-help]
 	@$(GO) build -o bin/ ./cmd/internal/lab/replay

@@ -12,3 +12,6 @@ func ScalePace(share float64) {
 	pace.Scale(share)
 	successorTakes, smallMember = int(share*float64(unscaledSuccessorTakes)), int(share*float64(unscaledSmallMember))
 }
+
+// SetSmallMember sets the number of sessions up to which a member keeps all standbys. It exists only in the builds of make replay.
+func SetSmallMember(sessions int) { smallMember = sessions }

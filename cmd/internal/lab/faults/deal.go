@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -23,23 +25,12 @@ type Action struct {
 	Do    func() error
 	Hold  time.Duration // the least time before the next action
 	Timed bool          // the next action follows after Hold, whether or not all is well
-	limit *clientLimit
-}
 
-// clientLimit is a delay of one device that no root can shorten.
-type clientLimit struct {
-	device *Device
-	delay  time.Duration
-	why    string
-	// measured returns the delay at the end of the step, if it depends on what the client did. The caller holds the lock. It may be nil.
-	measured func(now time.Time) time.Duration
-}
+	// Expect returns what a story expects of the step, and has not happened. It may be nil.
+	Expect func(*judge.Step) (unmet []string)
 
-func (c *clientLimit) allowed(now time.Time) time.Duration {
-	if c.measured != nil {
-		return c.measured(now)
-	}
-	return c.delay
+	lines   []string
+	settles bool
 }
 
 // Deal applies a fault and its repair, and returns when all is well.
@@ -51,58 +42,90 @@ func (t *Trial) Deal(ctx context.Context, f Numbered) error {
 }
 
 func (t *Trial) deal(ctx context.Context, f Numbered) error {
-	const streamsOfTheTrial = 2
-	t.random = rand.New(rand.NewPCG(t.o.Seed, streamsOfTheTrial+uint64(f.Number)))
-	damage, repair := f.plan(ctx, t)
-	if err := t.Step(ctx, f.Number, f.Name, damage); err != nil {
-		return err
-	}
-	if repair.Do != nil {
-		if err := t.Step(ctx, f.Number, f.Name+", repair", repair); err != nil {
+	for _, step := range t.plan(f) {
+		a, err := t.Prepare(ctx, step.Lines...)
+		if err != nil {
+			return err
+		}
+		name := f.Name
+		if step.Title != "" {
+			name += ", " + step.Title
+		}
+		if err := t.Step(ctx, f.Number, name, a); err != nil {
 			return err
 		}
 	}
-	if err := t.o.Machines.AwaitWhole(ctx); err != nil {
+	return nil
+}
+
+// plan returns the steps of a fault, with its victims.
+func (t *Trial) plan(f Numbered) []story.Step {
+	const streamsOfTheTrial = 2
+	t.random = rand.New(rand.NewPCG(t.o.Seed, streamsOfTheTrial+uint64(f.Number)))
+	steps := f.plan(t)
+	last := &steps[len(steps)-1]
+	last.Lines = append(last.Lines, story.Say(settle))
+	return steps
+}
+
+// Play runs some statements as one step.
+func (t *Trial) Play(ctx context.Context, number int, name string, lines ...story.Line) error {
+	a, err := t.Prepare(ctx, lines...)
+	if err != nil {
 		return err
 	}
-	if t.gaveUp {
-		return t.RecoverDevices(ctx, 0)
-	}
-	return nil
+	return t.Step(ctx, number, name, a)
 }
 
 // Step runs an action, watches what follows, and records it.
 func (t *Trial) Step(ctx context.Context, number int, name string, a Action) error {
 	began := time.Now()
-	s := judge.Step{Seed: t.o.Seed, Number: number, Name: name, What: a.What, Began: began.Format(ClockFormat)}
+	s := judge.Step{Seed: t.o.Seed, Number: number, Name: name, What: a.What, Lines: a.lines, Began: began.Format(ClockFormat)}
 	fmt.Fprintf(t.o.Diary, "%s #%d %s: %s; relays:%s\n", s.Began, number, name, a.What, t.Routes())
+	t.takeResets() // those between two steps have no fault as their cause
 	// What a probe got between two steps counts for the later one.
 	done := make(chan error, 1)
 	go func() { done <- a.Do() }()
 	if err := t.watch(ctx, &s, a, done); err != nil {
 		return err
 	}
-	t.measure(&s, a)
+	t.measure(&s)
+	s.Resets, s.Ineffective = t.takeResets(), t.takeIneffective()
+	if a.Expect != nil {
+		s.Unmet = a.Expect(&s)
+	}
 	t.Steps = append(t.Steps, s)
 	t.Printf("#%d %s: %s: %s", number, name, a.What, summary(&s))
+	if err := t.reportViolations(&s, began); err != nil || !a.settles {
+		return err
+	}
+	if err := t.o.Machines.AwaitWhole(ctx); err != nil || !t.gaveUp {
+		return err
+	}
+	return t.RecoverDevices(ctx, 0)
+}
 
+func (t *Trial) reportViolations(s *judge.Step, began time.Time) error {
 	violations := s.Violations()
 	if len(violations) == 0 {
 		return nil
 	}
-	t.Printf("#%d FAILED: %s", number, strings.Join(violations, "; "))
+	t.Printf("#%d FAILED: %s", s.Number, strings.Join(violations, "; "))
 	if t.o.Broken == nil {
 		return nil
 	}
-	return t.o.Broken(&s, began)
+	return t.o.Broken(s, began)
+}
+
+func (t *Trial) takeResets() map[string]uint64 {
+	if simulator, ok := t.o.Machines.(Simulator); ok {
+		return simulator.TakeResets()
+	}
+	return nil
 }
 
 // watch waits until the action is done and all is well again, or until the longest wait is over.
 func (t *Trial) watch(ctx context.Context, s *judge.Step, a Action, done <-chan error) error {
-	patience := t.o.Wait
-	if a.limit != nil {
-		patience += a.limit.delay
-	}
 	var acted, asked time.Time
 	wellSince := time.Now()
 	for {
@@ -128,11 +151,11 @@ func (t *Trial) watch(ctx context.Context, s *judge.Step, a Action, done <-chan 
 			s.Status = t.reports(ctx)
 			asked = time.Now()
 		}
-		if acted.IsZero() || time.Since(acted) < a.Hold {
+		if acted.IsZero() || time.Since(acted) < a.Hold || t.awaitsEffect() {
 			continue
 		}
 		isSettled := time.Since(wellSince) > settled && time.Since(acted) > settled
-		t.gaveUp = !a.Timed && len(unwell) > 0 && time.Since(acted) > patience
+		t.gaveUp = !a.Timed && len(unwell) > 0 && time.Since(acted) > t.o.Wait+t.delayByLimits(unwell)
 		if a.Timed || isSettled || t.gaveUp {
 			return nil
 		}
@@ -140,22 +163,19 @@ func (t *Trial) watch(ctx context.Context, s *judge.Step, a Action, done <-chan 
 }
 
 // measure takes the figures of a step from the probes.
-func (t *Trial) measure(s *judge.Step, a Action) {
+func (t *Trial) measure(s *judge.Step) {
 	t.Lock()
 	defer t.Unlock()
 	now := time.Now()
 	for _, p := range t.probes {
-		outage, leak := p.Take(now)
-		f := judge.Figure{Kind: p.kind(), Who: p.String(), Seconds: seconds(outage), Open: !p.Well(now)}
-		if a.limit != nil && (p.From == a.limit.device || p.To == a.limit.device) && a.limit.allowed(now) > 0 {
-			f.Allowed = seconds(a.limit.allowed(now))
-			s.Limit = a.limit.why
-		}
+		outages, leak := p.Take(now)
 		if p.judged {
-			s.Figures = append(s.Figures, f)
+			for _, o := range outages {
+				s.Figures = append(s.Figures, t.figureOf(p, o))
+			}
 		}
 		if p.barred {
-			s.Figures = append(s.Figures, judge.Figure{Kind: judge.Leak, Who: f.Who, Seconds: seconds(leak), Open: f.Open})
+			s.Figures = append(s.Figures, judge.Figure{Kind: judge.Leak, Who: p.String(), Seconds: seconds(leak), Open: !p.Well(now)})
 		}
 		if t.gaveUp {
 			p.Restart(now)
@@ -166,6 +186,18 @@ func (t *Trial) measure(s *judge.Step, a Action) {
 	t.Stalled = 0
 }
 
+// figureOf returns the figure of an outage. The caller holds the lock.
+func (t *Trial) figureOf(p *Probe, o judge.Outage) judge.Figure {
+	f := judge.Figure{Kind: p.kind(), Who: p.String(), Seconds: seconds(o.Length), Open: o.IsOpen}
+	for _, d := range p.devices() {
+		f.Devices = append(f.Devices, d.Name)
+	}
+	if limit, allowed := t.recognize(p, o); limit != nil {
+		f.Limit, f.Allowed = limit.Name, seconds(allowed)
+	}
+	return f
+}
+
 func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }
 
 func summary(s *judge.Step) string {
@@ -174,6 +206,12 @@ func summary(s *judge.Step) string {
 		if f, found := s.Worst(kind); found {
 			parts = append(parts, fmt.Sprintf("%s %s s", kind, f.Time()))
 		}
+	}
+	if limits := s.KnownLimits(); len(limits) > 0 {
+		parts = append(parts, "known limit "+strings.Join(limits, " and "))
+	}
+	for _, reason := range slices.Sorted(maps.Keys(s.Resets)) {
+		parts = append(parts, fmt.Sprintf("%d × %s", s.Resets[reason], reason))
 	}
 	if s.Stalled > 0 {
 		parts = append(parts, fmt.Sprintf("the machine stalled for %.1f s", s.Stalled))
@@ -209,7 +247,7 @@ func (t *Trial) RecoverDevices(ctx context.Context, patience time.Duration) erro
 	if err == nil {
 		err = Sleep(ctx, settled)
 	}
-	t.measure(&judge.Step{}, Action{})
+	t.measure(&judge.Step{})
 	return err
 }
 

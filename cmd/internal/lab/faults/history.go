@@ -15,7 +15,7 @@ const (
 	NeedsBob          Need = 1 << iota
 	NeedsWholeClients      // with TCP, certificates, and sockets that are bound to an address
 	NeedsIsland
-	NeedsOffice // see [OfficePlans]
+	NeedsGateway // see [GatewayPlans]
 )
 
 // Choose returns the faults that are named in a list with commas. For an empty list it returns all that the machines can carry out.

@@ -20,19 +20,23 @@ const (
 type MemberPlan struct {
 	Name, Cluster string
 	Place         internet.Place
+
+	// Only the world has these.
+	IsLarge     bool // it has so many devices that it keeps only some of their standbys
+	HasOldLinux bool // its kernel is older than 6.15
 }
 
 // MemberPlans returns the members of a trial. Bob is about three times as far from most devices as Alice.
 func MemberPlans() []MemberPlan {
 	return []MemberPlan{
-		{"a1", Alice, internet.Place{X: 0, Y: 0}},
-		{"a2", Alice, internet.Place{X: 12, Y: 0}},
-		{"a3", Alice, internet.Place{X: 6, Y: 10}},
-		{"b1", Bob, internet.Place{X: 36, Y: 0}},
-		{"b2", Bob, internet.Place{X: 36, Y: 12}},
-		{"b3", Bob, internet.Place{X: 44, Y: 6}},
-		{"f1", Foreign, internet.Place{X: 20, Y: 20}},
-		{"h1", Home, internet.Place{X: 5, Y: 25, Line: 4}},
+		{Name: "a1", Cluster: Alice, Place: internet.Place{X: 0, Y: 0}},
+		{Name: "a2", Cluster: Alice, Place: internet.Place{X: 12, Y: 0}},
+		{Name: "a3", Cluster: Alice, Place: internet.Place{X: 6, Y: 10}},
+		{Name: "b1", Cluster: Bob, Place: internet.Place{X: 36, Y: 0}},
+		{Name: "b2", Cluster: Bob, Place: internet.Place{X: 36, Y: 12}},
+		{Name: "b3", Cluster: Bob, Place: internet.Place{X: 44, Y: 6}},
+		{Name: "f1", Cluster: Foreign, Place: internet.Place{X: 20, Y: 20}},
+		{Name: "h1", Cluster: Home, Place: internet.Place{X: 5, Y: 25, Line: 4}},
 	}
 }
 
@@ -49,10 +53,20 @@ type DevicePlan struct {
 	Idle       bool // it has no traffic, and exists only in a calm run
 	Guest      bool // faults may shut it out
 	Gateway    bool // the network routes a LAN through it
-	User       bool // it pings a host behind the gateway. No fault happens to it
+	User       bool // it pings a host behind the gateway. No random fault happens to it
+
+	// Only the world has these.
+	Client       string // the name of its family; "": 1.14
+	Sockets      int    // of each address family; 0: three, as with port mapping
+	LowBandwidth bool
+	LAN          string // devices with the same one share a router
+	Multicasts   bool   // it sends to all devices of the network, as for mDNS
 }
 
-func at(x, y float64) *internet.Place { return &internet.Place{X: x, Y: y, Line: 6} }
+// DevicePlace returns a place with the last mile of a device.
+func DevicePlace(x, y float64) *internet.Place { return &internet.Place{X: x, Y: y, Line: 6} }
+
+var at = DevicePlace // for the tables below
 
 // DevicePlans returns the devices of a trial. Neighbours in this list run different clients. Only ordinary1 and ordinary2 get a direct
 // path without tricks.
@@ -78,8 +92,22 @@ func DevicePlans() []DevicePlan {
 	}
 }
 
-// OfficePlans returns a gateway and its users. All of them can get a direct path to it.
-func OfficePlans(users int) []DevicePlan {
+// OfficePlans returns a file server and the desks that use it. They share a LAN, and meet by multicast.
+func OfficePlans(desks int) (plans []DevicePlan) {
+	if desks == 0 {
+		return nil
+	}
+	plan := DevicePlan{Name: "files", NAT: internet.Ordinary, IPv4: at(9, 3), LAN: "office", Multicasts: true}
+	plans = append(plans, plan)
+	for i := range desks {
+		plan.Name, plan.Pings = fmt.Sprint("desk", i+1), plans[0].Name
+		plans = append(plans, plan)
+	}
+	return plans
+}
+
+// GatewayPlans returns a gateway and its users. All of them can get a direct path to it.
+func GatewayPlans(users int) []DevicePlan {
 	const gateway = "gateway"
 	plans := []DevicePlan{{Name: gateway, NAT: internet.Ordinary, IPv4: at(3, 4), Gateway: true}}
 	for i := range users {

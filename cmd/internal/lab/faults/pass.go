@@ -1,7 +1,9 @@
 package faults
 
 import (
+	"cmp"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -13,54 +15,91 @@ type Packet struct {
 	From, To            *Machine
 	Source, Destination netip.AddrPort
 	UDP                 bool
+	Payload             []byte // may be nil for TCP
 }
 
-// Connected reports whether any packet can get from one machine to another. The caller holds the lock.
+// cause is the kind of fault that drops a packet.
+type cause uint8
+
+const (
+	passes cause = iota
+	byPlug
+	byCut
+	byTCPCut
+	byIPv6
+	byUDP
+	byPort
+	causes
+)
+
+// Connected reports whether TCP gets from one machine to another. The caller holds the lock.
 func (t *Trial) Connected(from, to *Machine) bool {
-	return !from.unplugged && !to.unplugged && !t.World.IsCut(from.name, to.name)
+	return t.dropCause(&Packet{From: from, To: to}) == passes
 }
 
 // Pass applies the faults to a packet. It returns the time that the packet spends in queues, and whether it arrives.
 // The caller holds the lock.
 func (t *Trial) Pass(p *Packet) (queued time.Duration, arrives bool) {
-	if !t.Connected(p.From, p.To) {
+	if !t.Observe(p) {
 		return 0, false
 	}
 	loss, queued := t.Weather(p.From, p.To)
 	if loss > 0 && t.losses.Float64() < loss {
 		return 0, false
 	}
-	if p.From.device.drops(p) || p.To.device.drops(p) || p.To.member.drops(p) {
-		return 0, false
-	}
-	if d, m := p.From.device, p.To.member; d != nil && m != nil && !m.State.Down {
-		d.noteSeen(p.Source.Addr())
+	if m := p.To.member; p.From.device != nil && m != nil && !m.State.Down {
+		p.From.traces.noteArrival(p)
 	}
 	return queued, true
 }
 
-// drops reports whether the network of a device loses a packet. d may be nil.
-func (d *Device) drops(p *Packet) bool {
-	if d == nil {
-		return false
+// Observe is [Trial.Pass] without the weather, for machines that apply the faults to TCP by themselves. It notes what the packet shows
+// of them. The caller holds the lock.
+func (t *Trial) Observe(p *Packet) (passesFaults bool) {
+	if p.From != &t.Crowd {
+		p.From.traces.noteSent(p)
 	}
-	return (p.Destination.Addr().Is6() && !d.State.IPv6) || (p.UDP && d.State.NoUDP)
+	why := t.dropCause(p)
+	t.drops[why]++
+	return why == passes
 }
 
-// drops reports whether the firewall of a member drops an arriving packet. m may be nil.
-func (m *Member) drops(p *Packet) bool {
+func (t *Trial) dropCause(p *Packet) cause {
+	switch {
+	case p.From.unplugged || p.To.unplugged:
+		return byPlug
+	case t.World.IsCut(p.From.name, p.To.name):
+		return byCut
+	case !p.UDP && (slices.Contains(t.tcpCuts, [2]*Machine{p.From, p.To}) || slices.Contains(t.tcpCuts, [2]*Machine{p.To, p.From})):
+		return byTCPCut
+	}
+	return cmp.Or(p.From.device.dropCause(p), p.To.device.dropCause(p), p.To.member.dropCause(p))
+}
+
+// dropCause returns why the network of a device loses a packet. d may be nil.
+func (d *Device) dropCause(p *Packet) cause {
+	switch {
+	case d == nil:
+		return passes
+	case p.Destination.Addr().Is6() && !d.State.IPv6:
+		return byIPv6
+	case p.UDP && d.State.NoUDP:
+		return byUDP
+	}
+	return passes
+}
+
+// dropCause returns why the firewall of a member drops an arriving packet. m may be nil.
+func (m *Member) dropCause(p *Packet) cause {
 	if m == nil || !p.UDP || p.Destination.Port() != ClientPort {
-		return false
+		return passes
 	}
+	isClosed := m.State.Closed4
 	if p.Destination.Addr().Is6() {
-		return m.State.Closed6
+		isClosed = m.State.Closed6
 	}
-	return m.State.Closed4
-}
-
-func (d *Device) noteSeen(at netip.Addr) {
-	if at.Is4() && at != d.seenAt {
-		d.seenAt = at
-		d.seenSince = time.Now()
+	if isClosed {
+		return byPort
 	}
+	return passes
 }

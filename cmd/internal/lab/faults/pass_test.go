@@ -22,7 +22,8 @@ func TestPass(t *testing.T) {
 		"no UDP":                      {fault: func(_ *Trial, _ *Member, d *Device) { d.State.NoUDP = true }, to: v4},
 		"no UDP, but TCP":             {fault: func(_ *Trial, _ *Member, d *Device) { d.State.NoUDP = true }, to: v4, isTCP: true, want: true},
 		"no IPv6":                     {fault: func(_ *Trial, _ *Member, d *Device) { d.State.IPv6 = false }, to: v6},
-		"a link that is down":         {fault: func(t *Trial, _ *Member, _ *Device) { t.weather = []Impairment{{Loss: 1}} }, to: v4},
+		"no TCP":                      {fault: func(t *Trial, m *Member, d *Device) { t.tcpCuts = [][2]*Machine{{&m.Machine, &d.Machine}} }, to: v4, isTCP: true},
+		"a link that is down":         {fault: func(t *Trial, _ *Member, _ *Device) { t.weather = []*Impairment{{Loss: 1}} }, to: v4},
 	} {
 		trial := New(Options{})
 		m, d := trial.AddMember(MemberPlan{Name: "a1"}), trial.AddDevice(DevicePlan{Name: "d", IPv4: at(0, 0), IPv6: at(0, 0)}, "")

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
@@ -71,6 +72,11 @@ func (p *Probe) String() string {
 		return p.From.String()
 	}
 	return p.From.String() + " to " + p.To.String()
+}
+
+// devices returns the ends of the probe that are devices.
+func (p *Probe) devices() []*Device {
+	return slices.DeleteFunc([]*Device{p.From, p.To}, func(d *Device) bool { return d == nil })
 }
 
 func (p *Probe) expect(now time.Time, w *judge.World) {

@@ -1,15 +1,16 @@
 // Package faults deals faults to members and devices, and judges what the devices get by the rules of package judge.
 //
 // It has the one list of faults. Two kinds of [Machines] carry them out: the lab, with real processes in network namespaces, and the
-// world, with whole members in virtual time. They ask [Trial.Pass] about each packet, and report the answers of each [Probe].
+// world, with whole members in virtual time. A fault is a few statements of a story, so a random one can be written out and run again.
+// The machines ask [Trial.Pass] about each packet, and report the answers of each [Probe].
 package faults
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -47,6 +48,20 @@ type Machines interface {
 	Reports(ctx context.Context) []string
 }
 
+// Simulator is machines that can do more, and can be looked into. Only stories need that.
+type Simulator interface {
+	// RestartRouter makes the router of a device forget its connections.
+	RestartRouter(d *Device)
+	// Rootctl runs a command at a member of a cluster.
+	Rootctl(ctx context.Context, cluster string, args []string) error
+	// ServerOf returns the member to which a device sends what it relays. With a cluster, it returns the one of that root. It may be nil.
+	ServerOf(d *Device, cluster string) *Member
+	// Leader returns nil if the cluster has none.
+	Leader(cluster string) *Member
+	// TakeResets returns the resets since the last call, by their reasons.
+	TakeResets() map[string]uint64
+}
+
 // Options describe a trial.
 type Options struct {
 	Seed     uint64
@@ -65,6 +80,7 @@ type Options struct {
 type Trial struct {
 	Members []*Member
 	Devices []*Device
+	Crowd   Machine // of all the devices that have no probe of their own
 	Steps   []judge.Step
 
 	o      Options
@@ -77,14 +93,17 @@ type Trial struct {
 	World   judge.World
 	Stalled time.Duration // for how long the machine did not run the trial in this step
 	probes  []*Probe
-	weather []Impairment
+	events  []*event
+	drops   [causes]uint64
+	tcpCuts [][2]*Machine
+	weather []*Impairment
 	losses  *rand.Rand // decides which packets the weather loses
 }
 
 // New returns a trial without members and devices.
 func New(o Options) *Trial {
 	return &Trial{
-		o: o, random: rand.New(rand.NewPCG(o.Seed, 0)), losses: rand.New(rand.NewPCG(o.Seed, 1)),
+		o: o, Crowd: Machine{name: crowd}, random: rand.New(rand.NewPCG(o.Seed, 0)), losses: rand.New(rand.NewPCG(o.Seed, 1)),
 		World: judge.World{Members: map[string]*judge.Member{}, Devices: map[string]*judge.Device{}},
 	}
 }
@@ -95,6 +114,7 @@ type Machine struct {
 	unplugged bool
 	member    *Member // nil for a device
 	device    *Device // nil for a member
+	traces    traces
 }
 
 // Member is the machine of a member.
@@ -114,9 +134,6 @@ type Device struct {
 	QuietUntil time.Time // until then it sends no pings and no queries
 	Via        *Member   // gets its packets for other devices. The machines set it
 	ViaIPv6    bool
-
-	seenAt    netip.Addr // the IPv4 address from which its last packet reached a working member
-	seenSince time.Time  // of the first such packet from there
 }
 
 func (d *Device) String() string { return d.Name + "/" + d.Version }
@@ -186,6 +203,15 @@ func (t *Trial) Device(name string) *Device {
 	return t.Devices[i]
 }
 
+// Member returns the member with a name, or nil.
+func (t *Trial) Member(name string) *Member {
+	i := slices.IndexFunc(t.Members, func(m *Member) bool { return m.Name == name })
+	if i < 0 {
+		return nil
+	}
+	return t.Members[i]
+}
+
 func names(members ...*Member) (all []string) {
 	for _, m := range members {
 		all = append(all, m.Name)
@@ -198,6 +224,19 @@ func (t *Trial) users(m *Member) []*Device {
 	t.Lock()
 	defer t.Unlock()
 	return slices.DeleteFunc(slices.Clone(t.Devices), func(d *Device) bool { return d.Via != m || d.User || d.Gateway })
+}
+
+// serverOf returns the member that a device relays through, or with a cluster the one that it uses there. It may be nil.
+func (t *Trial) serverOf(d *Device, cluster string) *Member {
+	if simulator, ok := t.o.Machines.(Simulator); ok {
+		return simulator.ServerOf(d, cluster)
+	}
+	t.Lock()
+	defer t.Unlock()
+	if d.Via != nil && cluster != "" && d.Via.Cluster != cluster {
+		return nil
+	}
+	return d.Via
 }
 
 // Routes returns which member each device relays through, as " strict1:a1 dual1:a2/6".
@@ -214,4 +253,44 @@ func (t *Trial) Routes() (text string) {
 		}
 	}
 	return text
+}
+
+func (t *Trial) setDown(down bool, members ...*Member) {
+	t.Change(func() {
+		for _, m := range members {
+			m.State.Down = down
+		}
+	})
+}
+
+// Kill ends members at the same moment.
+func (t *Trial) Kill(members ...*Member) error {
+	t.setDown(true, members...)
+	return t.o.Machines.Kill(members...)
+}
+
+// Start starts members.
+func (t *Trial) Start(members ...*Member) (err error) {
+	for _, m := range members {
+		err = errors.Join(err, t.o.Machines.Start(m))
+		t.setDown(false, m)
+	}
+	return err
+}
+
+func (t *Trial) stopClient(d *Device) {
+	t.Change(func() { d.State.Down = true })
+	t.o.Machines.StopClient(d)
+}
+
+func (t *Trial) startClient(d *Device) error {
+	t.Change(d.traces.noteStart)
+	err := t.o.Machines.StartClient(d)
+	t.Change(func() { d.State.Down = false })
+	return err
+}
+
+func (t *Trial) restartClient(d *Device) error {
+	t.stopClient(d)
+	return t.startClient(d)
 }

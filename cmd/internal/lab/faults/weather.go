@@ -4,8 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 )
 
 // The worst weather.
@@ -22,7 +25,9 @@ type Impairment struct {
 	OneWay   bool
 	Loss     float64
 	Queue    time.Duration
-	began    time.Time
+
+	began  time.Time
+	wasMet bool // by a packet
 }
 
 func (i *Impairment) affects(from, to string) bool {
@@ -30,25 +35,27 @@ func (i *Impairment) affects(from, to string) bool {
 	return (has(i.From, from) && has(i.To, to)) || (!i.OneWay && has(i.From, to) && has(i.To, from))
 }
 
-func (i *Impairment) String() string {
-	what := fmt.Sprintf("%.0f %% loss", 100*i.Loss)
+// Line returns the statement that begins the impairment.
+func (i *Impairment) Line() story.Line {
+	what := fmt.Sprintf("lose %.0f%%", 100*i.Loss)
 	if i.Queue > 0 {
-		what = fmt.Sprintf("a queue of %v", i.Queue)
+		what = fmt.Sprint("queue ", i.Queue)
 	}
-	others := "all"
-	if i.To != nil {
-		others = strings.Join(i.To, ", ")
+	others := i.To
+	if others == nil {
+		others = []string{everything}
 	}
 	if i.OneWay {
-		return fmt.Sprintf("%s from %s to %s", what, strings.Join(i.From, ", "), others)
+		return story.Say(what, "from", i.From, "to", others)
 	}
-	return fmt.Sprintf("%s between %s and %s", what, strings.Join(i.From, ", "), others)
+	return story.Say(what, "between", i.From, "and", others)
 }
 
 // impair returns the probability that a packet is lost, and its time in queues. Of several impairments, the worst counts.
-func impair(weather []Impairment, from, to string, now time.Time) (loss float64, queued time.Duration) {
-	for i := range weather {
-		if w := &weather[i]; w.affects(from, to) {
+func impair(weather []*Impairment, from, to string, now time.Time) (loss float64, queued time.Duration) {
+	for _, w := range weather {
+		if w.affects(from, to) {
+			w.wasMet = true
 			loss = max(loss, w.Loss)
 			queued = max(queued, min(w.Queue, time.Duration(queueGrowth*float64(now.Sub(w.began)))))
 		}
@@ -56,23 +63,41 @@ func impair(weather []Impairment, from, to string, now time.Time) (loss float64,
 	return loss, queued
 }
 
-// SetWeather returns the action that replaces the weather, and holds it for a time.
-func (t *Trial) SetWeather(hold time.Duration, weather ...Impairment) Action {
-	var texts []string
-	for i := range weather {
-		texts = append(texts, weather[i].String())
+// WeatherLines returns the statements that begin some weather, and hold it for a time.
+func WeatherLines(hold time.Duration, weather ...Impairment) (lines []story.Line) {
+	for _, i := range weather {
+		lines = append(lines, i.Line())
 	}
-	what := "clear"
-	if len(texts) > 0 {
-		what = fmt.Sprintf("%s, for %v", strings.Join(texts, "; "), hold)
-	}
-	return Action{What: what, Hold: hold, Timed: len(weather) > 0, Do: func() error {
-		for i := range weather {
-			weather[i].began = time.Now()
+	return append(lines, continueAfter(hold))
+}
+
+// impairing returns the statement that begins an impairment. Its first word is a share or a time.
+func impairing(isOneWay bool) func(context.Context, *Trial, *statement) error {
+	return func(_ context.Context, t *Trial, s *statement) (err error) {
+		i := &Impairment{From: machineNames(s.these), OneWay: isOneWay, began: time.Now()}
+		if !slices.Contains(s.args[2], everything) {
+			i.To = machineNames(s.those)
 		}
-		t.Change(func() { t.weather = weather })
-		return nil
-	}}
+		if s.verb.form.Verb() == "lose" {
+			i.Loss, err = parsePercent(s.args.Word(0))
+		} else {
+			i.Queue, err = story.ParseTime(s.args.Word(0))
+		}
+		e := &event{machines: s.these, others: s.those, loss: i.Loss, shows: func() bool { return i.wasMet }}
+		e.undo = t.changing(func() { t.weather = slices.DeleteFunc(t.weather, func(other *Impairment) bool { return other == i }) })
+		t.Change(func() { t.weather = append(t.weather, i) })
+		t.record(s, e)
+		return err
+	}
+}
+
+func parsePercent(word string) (share float64, err error) {
+	number, hasSign := strings.CutSuffix(word, "%")
+	percent, err := strconv.Atoi(number)
+	if err != nil || !hasSign || percent < 1 || percent > 100 {
+		return 0, fmt.Errorf("%q is not a share: write it as 1%% to 100%%", word)
+	}
+	return float64(percent) / 100, nil
 }
 
 // Weather returns the probability that a packet from one machine to another is lost, and its time in queues. The caller holds the lock.
@@ -113,6 +138,6 @@ func (t *Trial) randomImpairment(mayBeDown bool) Impairment {
 	return i
 }
 
-func badWeather(_ context.Context, t *Trial) (damage, repair Action) {
-	return t.SetWeather(t.Between(20, 40), t.RandomWeather()...), t.SetWeather(0)
+func badWeather(t *Trial) []story.Step {
+	return faultAndRepair(WeatherLines(t.Between(20, 40), t.RandomWeather()...), story.Say("clear"))
 }

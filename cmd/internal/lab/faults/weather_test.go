@@ -7,7 +7,7 @@ import (
 
 func TestImpair(t *testing.T) {
 	began := time.Unix(1000, 0)
-	weather := []Impairment{
+	weather := []*Impairment{
 		{From: []string{"a"}, To: []string{"b"}, OneWay: true, Loss: 0.3},
 		{From: []string{"b"}, Loss: 0.1},
 		{From: []string{"c"}, To: []string{"d"}, Queue: time.Second, began: began},

@@ -2,7 +2,6 @@ package homes
 
 import (
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
@@ -17,9 +16,17 @@ type HomeOptions struct {
 	Router Router
 	Relay  netip.AddrPort // the TCP relay, for a client that has one
 
+	// Beside is a home whose LAN and IPv4 NAT this one shares. nil: it has its own.
+	Beside *Home
+	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do. A crowd has no peers, and saves that.
+	PushesLocal bool
+	// RelayBacksOff is for a relay whose kernel doubles the pause between two retransmissions without a limit.
+	RelayBacksOff bool
+
 	Deliver func(c *client.Client, e *client.Env, from vl1.Address, hops uint8, frame []byte)
 	Notice  func(client.Notice)
 	Trace   func(isSent bool, at netip.AddrPort, p vl1.Packet)
+	Leaves  func(from netip.AddrPort) // is called before a datagram leaves the router
 }
 
 // Router has a NAT for each address family. [Homes.Add] gives both their addresses, unless the first has some.
@@ -33,6 +40,7 @@ func (hs *Homes) Linux(kind internet.NAT) Router {
 		firewall.Answered = unanswered
 	}
 	if kind == internet.Ordinary {
+		firewall.Ports = hs.shuffled // for a second machine with the same port
 		return Router{firewall, firewall}
 	}
 	nat := firewall
@@ -43,29 +51,36 @@ func (hs *Homes) Linux(kind internet.NAT) Router {
 	return Router{nat, firewall}
 }
 
-// Home is a machine with a client, behind a router of its own.
+// Home is a machine with a client, behind a router.
 type Home struct {
 	homes    *Homes
 	number   int
-	isPlaced bool // it has chosen its addresses
+	isPlaced bool  // it has chosen its addresses
+	first    *Home // of its LAN; that one has the IPv4 NAT
+	host     byte  // the last byte of its address there
 
 	// homes.mu guards the rest.
-	o          HomeOptions
-	client     *client.Client
-	isRunning  bool
-	isAsleep   bool
-	secondPort uint16 // differs with each start
-	tickAt     int64  // ms; 0: no tick is scheduled
-	tunnel     *tunnel
+	o         HomeOptions
+	client    *client.Client
+	isRunning bool
+	isAsleep  bool
+	ports     [mostSockets]uint16 // all but the first differ with each start
+	beside    []*Home             // the others in its LAN, if it is the first
+	tickAt    int64               // ms; 0: no tick is scheduled
+	tunnel    *tunnel
 }
 
-const firstPort = 9993
+const (
+	firstPort   = 9993
+	mostSockets = 3 // of each address family
+)
 
 // Add adds a home whose client does not run yet. Homes are numbered from 0, in this order.
 func (hs *Homes) Add(o HomeOptions) *Home {
 	hs.lock()
 	defer hs.mu.Unlock()
 	h := &Home{homes: hs, number: len(hs.all), o: o}
+	h.joinLAN(o.Beside)
 	external := o.Router[0].External
 	h.isPlaced = external[0].IsValid()
 	if !h.isPlaced {
@@ -103,13 +118,20 @@ func (h *Home) Start(after time.Duration) error {
 	if h.client != nil {
 		o.Planet, o.Saved = h.client.Planet(), h.client.Save()
 	}
+	const lowest, ports = 20_000, 45_500 // as OneService::_getRandomPort chooses
+	h.ports[0] = firstPort
+	for i := 1; i < max(o.Sockets[0], o.Sockets[1]); i++ {
+		h.ports[i] = uint16(lowest + hs.random.IntN(ports))
+	}
+	if h.o.PushesLocal {
+		o.Local = h.localEndpoints()
+	}
 	c, err := client.New(o)
 	if err != nil {
 		return err
 	}
 	c.SetLabel(h.number)
-	const lowest, ports = 20_000, 45_500 // as OneService::_getRandomPort chooses
-	h.client, h.isRunning, h.secondPort = c, true, uint16(lowest+hs.random.IntN(ports))
+	h.client, h.isRunning = c, true
 	h.scheduleTick(hs.env.Now + after.Milliseconds())
 	return nil
 }
@@ -158,19 +180,35 @@ func (h *Home) ChangeRouter(f func(*Router)) {
 
 // PublicIPv4 returns the present address of the router.
 func (h *Home) PublicIPv4() (a netip.Addr) {
-	h.ChangeRouter(func(r *Router) { a = r[0].External[0] })
+	h.first.ChangeRouter(func(r *Router) { a = r[0].External[0] })
 	return a
 }
 
 // Renumber gives the router its next IPv4 address, which ends all connections of that family.
 func (h *Home) Renumber() {
-	h.ChangeRouter(func(r *Router) {
+	h.first.ChangeRouter(func(r *Router) {
 		b := r[0].External[0].As4()
 		b[3] = b[3]%250 + 1
 		r[0].External[0] = netip.AddrFrom4(b)
-		r[0].Forget()
-		h.closeTunnel()
+		h.forgetIPv4()
 	})
+}
+
+// RestartRouter makes the router forget all connections.
+func (h *Home) RestartRouter() {
+	h.first.ChangeRouter(func(*Router) {
+		h.forgetIPv4()
+		for _, other := range h.lan() {
+			other.o.Router[1].Forget()
+		}
+	})
+}
+
+func (h *Home) forgetIPv4() {
+	h.first.o.Router[0].Forget()
+	for _, other := range h.lan() {
+		other.closeTunnel()
+	}
 }
 
 // Move takes the machine to another LAN.
@@ -186,6 +224,7 @@ func (h *Home) Suspend(asleep bool) {
 	h.isAsleep = asleep
 	if h.isActive() {
 		h.scheduleTick(h.homes.env.Now)
+		h.awaitRetransmission()
 		h.readTunnel()
 	}
 }
@@ -215,49 +254,5 @@ func (h *Home) tick() {
 		h.keepTicking()
 	case h.client.Next() == 0: // its start lies beyond the horizon
 		h.scheduleTick(h.tickAt)
-	}
-}
-
-// local returns the endpoint of a socket inside the LAN. Each family has the usual port, and may have a second one.
-func (h *Home) local(s client.Socket) netip.AddrPort {
-	address, index := netip.IPv4Unspecified(), int(s)
-	if v4 := h.o.Client.Sockets[0]; index >= v4 {
-		address, index = netip.IPv6Unspecified(), index-v4
-	}
-	if index == 0 {
-		return netip.AddrPortFrom(address, firstPort)
-	}
-	return netip.AddrPortFrom(address, h.secondPort)
-}
-
-func (h *Home) natFor(a netip.Addr) *sim.NAT {
-	if a.Is4() {
-		return &h.o.Router[0]
-	}
-	return &h.o.Router[1]
-}
-
-func (h *Home) send(from client.Socket, to netip.AddrPort, ttl uint8, b []byte) {
-	outside, _ := h.natFor(to.Addr()).Out(h.homes.env.Now, h.local(from), to)
-	if ttl == 0 { // a low TTL ends behind the router
-		h.homes.o.Send(outside, to, b)
-	}
-}
-
-func (h *Home) receive(d *datagram) {
-	nat := h.natFor(d.to.Addr())
-	if !slices.Contains(nat.External[:], d.to.Addr()) {
-		return
-	}
-	local, isOpen := nat.In(h.homes.env.Now, d.to.Port(), d.to.Addr().Is6(), d.from)
-	if !isOpen || !h.isActive() {
-		return
-	}
-	for s := range client.Socket(h.client.Locals()) {
-		if h.local(s) == local {
-			h.client.Receive(&h.homes.env, s, d.from, d.payload)
-			h.keepTicking()
-			return
-		}
 	}
 }

@@ -106,7 +106,7 @@ func addresses(number int) [2]netip.Addr {
 
 // Arrive takes a datagram from the internet, which reaches its router after a delay. It may be called from within [Options.Send].
 func (hs *Homes) Arrive(from, to netip.AddrPort, b []byte, delay time.Duration) {
-	hs.schedule.addDatagram(time.Now().Add(delay), from, to, b)
+	hs.schedule.addDatagram(time.Now().Add(delay), datagram{from: from, to: to, payload: b})
 }
 
 // homeAt returns the home that has an address or has had it, or nil.
@@ -127,6 +127,8 @@ func (hs *Homes) handle(events []event) {
 	for _, e := range events {
 		if e.ticks != nil {
 			e.ticks.tick()
+		} else if d := e.datagram; d.inLAN != nil {
+			d.inLAN.receiveAt(d.to, d)
 		} else if h := hs.homeAt(e.datagram.to.Addr()); h != nil {
 			h.receive(e.datagram)
 		}

@@ -16,6 +16,7 @@ type event struct {
 type datagram struct {
 	from, to netip.AddrPort
 	payload  []byte
+	inLAN    *Home // its receiver; nil: it comes from the internet
 }
 
 // horizon is how many ms ahead events are kept. A later one comes at the horizon; a tick then does nothing but ask for the next.
@@ -49,14 +50,15 @@ func (s *schedule) add(at time.Time, e event) {
 }
 
 // addDatagram is add for a copy of a datagram.
-func (s *schedule) addDatagram(at time.Time, from, to netip.AddrPort, payload []byte) {
+func (s *schedule) addDatagram(at time.Time, of datagram) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := takeLast(&s.spareDatagrams)
 	if d == nil {
 		d = new(datagram)
 	}
-	d.from, d.to, d.payload = from, to, append(d.payload[:0], payload...)
+	of.payload = append(d.payload[:0], of.payload...)
+	*d = of
 	s.insert(at, event{datagram: d})
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 )
@@ -24,6 +25,9 @@ type tunnel struct {
 	close  context.CancelFunc
 	out    chan []byte
 	unread []datagram // by a client that sleeps
+
+	// The first of these was sent at waitingSince. None is read before the retransmission that follows the end of the sleep.
+	waitingSince, retransmitsAt time.Time
 }
 
 // tunnels implements [client.Tunnels].
@@ -36,7 +40,7 @@ func (ts tunnels) Open(c *client.Client) {
 	t := &tunnel{close: cancel, out: make(chan []byte, queued)}
 	t.out <- []byte(greeting)
 	h.tunnel = t
-	from, to := h.o.Router[0].External[0], h.o.Relay
+	from, to := h.first.o.Router[0].External[0], h.o.Relay
 	hs.ending.Go(func() {
 		defer h.withTunnel(t, h.closeTunnel)
 		if conn, err := hs.o.Dial(ctx, from, to); err == nil {
@@ -102,15 +106,33 @@ func (h *Home) read(t *tunnel, conn net.Conn) {
 		}
 		from := netip.AddrPortFrom(netip.AddrFrom4([4]byte(message[1:])), binary.BigEndian.Uint16(message[5:]))
 		h.withTunnel(t, func() {
+			if len(t.unread) == 0 {
+				t.waitingSince = time.Now()
+			}
 			t.unread = append(t.unread, datagram{from: from, payload: message[addressSize:]})
 			h.readTunnel()
 		})
 	}
 }
 
+// awaitRetransmission holds back what has arrived during a sleep, until the relay would have sent it again. A relay that limits its pauses
+// does so within a second, which the model leaves out.
+func (h *Home) awaitRetransmission() {
+	const firstPause = 200 * time.Millisecond
+	t := h.tunnel
+	if t == nil || len(t.unread) == 0 || !h.o.RelayBacksOff {
+		return
+	}
+	t.retransmitsAt = t.waitingSince
+	for pause := firstPause; t.retransmitsAt.Before(time.Now()); pause *= 2 {
+		t.retransmitsAt = t.retransmitsAt.Add(pause)
+	}
+	time.AfterFunc(time.Until(t.retransmitsAt), func() { h.withTunnel(t, h.readTunnel) })
+}
+
 // readTunnel gives the client what has arrived, if it is awake.
 func (h *Home) readTunnel() {
-	for h.isActive() && h.tunnel != nil && len(h.tunnel.unread) > 0 {
+	for h.isActive() && h.tunnel != nil && len(h.tunnel.unread) > 0 && !time.Now().Before(h.tunnel.retransmitsAt) {
 		d := h.tunnel.unread[0]
 		h.tunnel.unread = slices.Delete(h.tunnel.unread, 0, 1)
 		h.client.ReceiveTunneled(&h.homes.env, d.from, d.payload)

@@ -1,6 +1,8 @@
 package judge
 
 import (
+	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -49,13 +51,24 @@ func TestProbe(t *testing.T) {
 		{"one forbidden answer", "f.a...", 0, 1, true},
 		{"a leak lasts from the first answer to the last", "fa..a", 0, 4, false},
 		{"let in between two leaks", "faaoaf.a", 0, 2, false},
-		{"Take forgets a leak", "faaat.a", 0, 1, false},
+		{"Take forgets a leak that has ended", "faaa...t.a", 0, 1, false},
+		{"Take keeps an open leak", "faaat.a", 0, 6, false},
 	} {
 		p, now := play(c.events)
 		well := p.Well(now)
-		outage, leak := p.Take(now)
+		outages, leak := p.Take(now)
+		outage := outages[0].Length
 		if outage.Seconds() != c.outage || leak.Seconds() != c.leak || well != c.well {
 			t.Errorf("%s: outage %v, leak %v, well %v; want %v s, %v s, %v", c.name, outage, leak, well, c.outage, c.leak, c.well)
 		}
+	}
+}
+
+func TestEachOutageOverTheLimitCounts(t *testing.T) {
+	pause := func(seconds int) string { return strings.Repeat(".", seconds) }
+	p, now := play("oa" + pause(3) + "a" + pause(30) + "a" + pause(4) + "a" + pause(12))
+	want := []Outage{{Ended: second(36), Length: 30 * time.Second}, {Ended: now, Length: 11 * time.Second, IsOpen: true}}
+	if got, _ := p.Take(now); !slices.Equal(got, want) {
+		t.Errorf("outages %v, want %v", got, want)
 	}
 }

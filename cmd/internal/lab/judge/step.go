@@ -29,11 +29,15 @@ type Step struct {
 	Number  int      `json:"number"` // of the fault in its seed
 	Name    string   `json:"name"`
 	What    string   `json:"what"`
+	Lines   []string `json:"lines,omitempty"` // as a story has them
 	Began   string   `json:"began"`
 	Figures []Figure `json:"figures"`
 	Stalled float64  `json:"stalled_seconds,omitempty"` // for how long the machine did not run the lab
 	Status  []string `json:"status,omitempty"`          // what members reported during a long outage, and not before the first fault
-	Limit   string   `json:"client_limit,omitempty"`    // the reason for [Figure.Allowed]
+
+	Resets      map[string]uint64 `json:"resets,omitempty"`      // that the members have sent, by their reasons; only the world knows them
+	Ineffective []string          `json:"ineffective,omitempty"` // the faults that left no trace in the packets
+	Unmet       []string          `json:"unmet,omitempty"`       // what a story expects, and did not happen
 }
 
 // Figure is the worst that one probe saw in a step.
@@ -42,7 +46,10 @@ type Figure struct {
 	Who     string  `json:"who"`
 	Seconds float64 `json:"seconds"`
 	Open    bool    `json:"open,omitempty"`            // it had not ended when the lab went on
-	Allowed float64 `json:"allowed_seconds,omitempty"` // the part that the client causes, whatever the root does
+	Limit   string  `json:"limit,omitempty"`           // the name of the known limit that the outage has met
+	Allowed float64 `json:"allowed_seconds,omitempty"` // what that limit adds to the rule
+
+	Devices []string `json:"-"` // the names of the ends of the probe
 }
 
 func (f Figure) limit() float64 {
@@ -60,24 +67,26 @@ func (f Figure) Time() string {
 	return fmt.Sprintf("%.1f", f.Seconds)
 }
 
-// Violations returns the broken rules, one sentence each. Time in which the machine stalled is not held against rootd.
+// Violations returns what has gone wrong, one sentence each. A known limit and a stall of the machine excuse an outage for as long as
+// they last. Nothing excuses a leak.
 func (s *Step) Violations() (all []string) {
 	cutOff := false
 	for _, f := range s.Figures {
-		if f.Seconds <= f.limit()+f.Allowed+s.Stalled {
-			continue
-		}
-		if f.Kind == Leak {
+		switch {
+		case f.Kind == Leak && f.Seconds > LeakLimit:
 			all = append(all, fmt.Sprintf("%s: got in for %s s", f.Who, f.Time()))
-			continue
+		case f.Kind != Leak && f.Seconds > OutageLimit+f.Allowed+s.Stalled:
+			cutOff = true
+			all = append(all, fmt.Sprintf("%s: no %s for %s s", f.Who, f.Kind, f.Time()))
 		}
-		cutOff = true
-		all = append(all, fmt.Sprintf("%s: no %s for %s s", f.Who, f.Kind, f.Time()))
 	}
 	if cutOff && len(s.Status) == 0 {
 		all = append(all, "no status reported a problem")
 	}
-	return all
+	for _, fault := range s.Ineffective {
+		all = append(all, fault+": took no effect")
+	}
+	return append(all, s.Unmet...)
 }
 
 // Failure describes a step that has broken a rule.
@@ -85,9 +94,14 @@ func (s *Step) Failure() string {
 	return fmt.Sprintf("#%d %s (%s) at %s: %s", s.Number, s.Name, s.What, s.Began, strings.Join(s.Violations(), "; "))
 }
 
-// ShowsClientLimit reports whether a figure is over the limit of its rule at a device that the client holds up.
-func (s *Step) ShowsClientLimit() bool {
-	return slices.ContainsFunc(s.Figures, func(f Figure) bool { return f.Allowed > 0 && f.Seconds > f.limit() })
+// KnownLimits returns the names of the known limits that excuse an outage in the step.
+func (s *Step) KnownLimits() (names []string) {
+	for _, f := range s.Figures {
+		if f.Limit != "" && f.Seconds > OutageLimit && !slices.Contains(names, f.Limit) {
+			names = append(names, f.Limit)
+		}
+	}
+	return names
 }
 
 // Worst returns the worst figure of a kind.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"text/tabwriter"
 )
 
@@ -13,12 +14,13 @@ type Row struct {
 	Name   string  `json:"name"`
 	Kind   string  `json:"kind"`
 	Count  int     `json:"count"`
-	Over   int     `json:"over_limit"` // also where the client or a stall is the cause
+	Over   int     `json:"over_limit"` // also where a known limit or a stall is the cause
 	Silent int     `json:"silent"`     // outages over the limit that no status reported
 	Median float64 `json:"median_seconds"`
 	Worst  Figure  `json:"worst"`
 	Where  string  `json:"worst_in"`
-	Limit  string  `json:"client_limit,omitempty"`
+
+	Limits []string `json:"limits,omitempty"` // the known ones that these steps have met
 }
 
 // Rows returns the table of steps, sorted by name.
@@ -52,7 +54,9 @@ func row(steps []Step, kind string) Row {
 			r.Where = fmt.Sprintf("seed %d #%d", s.Seed, s.Number)
 		}
 		seconds = append(seconds, f.Seconds)
-		r.Limit = cmp.Or(r.Limit, s.Limit)
+		if f.Limit != "" && f.Seconds > OutageLimit && !slices.Contains(r.Limits, f.Limit) {
+			r.Limits = append(r.Limits, f.Limit)
+		}
 		if f.Seconds > f.limit() {
 			r.Over++
 			if kind != Leak && len(s.Status) == 0 {
@@ -68,7 +72,7 @@ func row(steps []Step, kind string) Row {
 	return r
 }
 
-// WriteTable prints the rows, and below them the limits that the client sets.
+// WriteTable prints the rows, and below them the known limits that the faults have met.
 func WriteTable(w io.Writer, rows []Row) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "FAULT\tJUDGED BY\tCOUNT\tMEDIAN S\tWORST S\tOVER LIMIT\tSILENT\tWORST FOR")
@@ -79,8 +83,8 @@ func WriteTable(w io.Writer, rows []Row) {
 			who = "-"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%d\t%.1f\t%s\t%d\t%d\t%s\n", r.Name, r.Kind, r.Count, r.Median, r.Worst.Time(), r.Over, r.Silent, who)
-		if r.Limit != "" {
-			notes = append(notes, r.Name+": "+r.Limit)
+		if len(r.Limits) > 0 {
+			notes = append(notes, r.Name+" has met the known limit "+strings.Join(r.Limits, ", "))
 		}
 	}
 	table.Flush()

@@ -6,7 +6,7 @@ import "fmt"
 type Tally struct {
 	Dealt   int
 	Broken  int // that broke a rule
-	Limited int // that met a limit of the client
+	Limited int // that met a known limit
 }
 
 // Add counts the steps of one seed.
@@ -17,7 +17,7 @@ func (t *Tally) Add(steps []Step) {
 		if len(s.Violations()) > 0 {
 			broken[s.Number] = true
 		}
-		if s.ShowsClientLimit() {
+		if len(s.KnownLimits()) > 0 {
 			limited[s.Number] = true
 		}
 	}
@@ -27,5 +27,5 @@ func (t *Tally) Add(steps []Step) {
 }
 
 func (t *Tally) String() string {
-	return fmt.Sprintf("faults: %d, faults that broke a rule: %d, that met a limit of the client: %d", t.Dealt, t.Broken, t.Limited)
+	return fmt.Sprintf("faults: %d, faults that broke a rule: %d, that met a known limit: %d", t.Dealt, t.Broken, t.Limited)
 }

@@ -1,4 +1,4 @@
-// Command replay runs whole members and devices through the faults of a seed, in virtual time, so that the run repeats exactly.
+// Command replay runs whole members and devices through a story or the faults of a seed, in virtual time, so that the run repeats exactly.
 // docs/internals/replay.md describes it.
 package main
 
@@ -14,21 +14,25 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/cmd/internal/lab/replay/scenario"
 )
 
-const usage = `replay runs two clusters and their devices through the faults of a seed, in virtual time. Its last line is a digest of the run.
-The same commit, seed and flags give the same digest. Start it with make, which passes SEED and DEVICE as -seeds and -device.
+const usage = `replay runs two clusters and their devices through a story or the faults of a seed, in virtual time. Its last line is a
+digest of the run. The same commit, seed and flags give the same digest. Start it with make, which passes SEED, DEVICE and STORY as
+-seeds, -device and -stories.
 
 Examples:
-  make replay SEED=7
-  make replay SEED=7 DEVICE=strict1                      the story of one device
-  make replay SEED=7 ARGS=-shrink                        a short history that still fails
-  make replay SEED=1-200 ARGS="-count 5 -twice"          check that seeds repeat
+  make stories                                           all stories
+  make stories STORY=faults/kill SEED=1-10               one story, a folder such as limits, or a file
+  make replay SEED=7                                     each kind of fault once
+  make replay SEED=7 DEVICE=strict1                      with the trace of one device
+  make replay SEED=7 ARGS="-shrink -write short.txt"     a short history that still fails, as a story
+  make replay SEED=1-200 ARGS="-count 5 -twice"          also check that seeds repeat
   make replay ARGS="-crowd 50000 -faults kill"
-  make long NAME=crowd DEVICES=50000                               six and six members through deaths, upgrades and a restore
+  make replay ARGS="-crowd 5000 -events all"             six and six members through deaths, upgrades and a restore
   make replay SEED=1-20 ARGS="-test TestRescueFarAway"   another test of whole members
 
 Exit codes: 0 all rules held, 1 a rule was broken, two runs differ or a run failed, 2 wrong usage.
@@ -38,19 +42,21 @@ Exit codes: 0 all rules held, 1 a rule was broken, two runs differ or a run fail
 type options struct {
 	scenario.Scenario // its seed is that of the run in hand
 
-	seeds      []uint64
-	test       string
-	short      bool
-	packets    bool
-	twice      bool
-	onlyRepeat bool
-	shrink     bool
-	otherSeeds int
-	jobs       int
-	json       bool
-	goCommand  string
-	profile    string
-	without    string
+	seeds        []uint64
+	test         string
+	short        bool
+	packets      bool
+	twice        bool
+	stories      string // for a run, the name of its story
+	mustFail     bool   // of the run in hand
+	storyTimeout time.Duration
+	write        string
+	shrink       bool
+	otherSeeds   int
+	jobs         int
+	json         bool
+	goCommand    string
+	profile      string
 }
 
 var errUsage = errors.New("wrong usage")
@@ -81,17 +87,30 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (passed b
 	if err != nil {
 		return false, fmt.Errorf("%w: %w; see make replay ARGS=-help", errUsage, err)
 	}
-	fmt.Fprintln(stderr, "building the world; the first time, that takes minutes")
-	w, err := build(ctx, o.goCommand)
+	w, err := findWorld(ctx, o.goCommand)
 	if err != nil {
 		return false, err
 	}
-	defer w.remove()
-	if o.shrink {
-		return false, shrinkSeed(ctx, w, o, stdout)
-	}
-	results, err := runSeeds(ctx, w, o, stdout, stderr)
+	stories, err := o.chooseStories(w.stories())
 	if err != nil {
+		return false, fmt.Errorf("%w: %w", errUsage, err)
+	}
+	fmt.Fprintln(stderr, "building the world; the first time, that takes minutes")
+	defer w.remove()
+	if err := w.build(ctx, o.goCommand); err != nil {
+		return false, err
+	}
+	switch {
+	case o.shrink:
+		return false, shrinkSeed(ctx, w, o, stdout)
+	case len(stories) > 0:
+		return runStories(ctx, w, o, stories, stdout, stderr)
+	}
+	results, err := runAll(ctx, w, o.forEachSeed(), stdout, stderr)
+	if err != nil {
+		return false, err
+	}
+	if err := o.writeStory(results[0], stderr); err != nil {
 		return false, err
 	}
 	return report(stdout, o, results)
@@ -103,12 +122,16 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	*s = scenario.Default()
 	flags = flag.NewFlagSet("replay", flag.ContinueOnError)
 	seeds = flags.String("seeds", "1", "seeds, such as 7 or 1-10 or 3,5")
-	flags.StringVar(&s.Device, "device", "", "tell the story of the device with this `name` or address")
+	flags.StringVar(&s.Device, "device", "", "trace the device with this `name` or address")
+	flags.StringVar(&o.stories, "stories", "", "run these `stories`, separated by commas: all, a name, a folder of them, or a file")
+	flags.DurationVar(&o.storyTimeout, "story-timeout", 10*time.Minute, "real time after which the run of a story fails; 0: none")
+	flags.StringVar(&o.write, "write", "", "write the faults of the seed to this `file`, as a story")
 	flags.IntVar(&s.Count, "count", 0, "faults for each seed (default each kind once)")
 	flags.StringVar(&s.Faults, "faults", "", "deal only these faults, separated by commas (default all)")
 	keep = flags.String("keep", "", "deal only the faults with these `numbers`, such as 3,7")
 	flags.DurationVar(&s.Wait, "wait", s.Wait, "longest wait for devices after a fault; then their clients are restarted")
 	flags.IntVar(&s.Users, "users", s.Users, "users of the gateway")
+	flags.IntVar(&s.Desks, "desks", s.Desks, "devices in the office, besides its file server")
 	flags.IntVar(&s.Crowd, "crowd", 0, "further devices, which do what idle clients do")
 	flags.Float64Var(&s.InNetworks, "in-networks", s.InNetworks, "share of the crowd that is in networks")
 	flags.Float64Var(&s.Cores, "cores", s.Cores, "cores of each member; each comes with 2 GiB")
@@ -117,10 +140,12 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.BoolVar(&s.HalfCores, "half-cores", false, "with -events: leave the members only the cores that the busiest one uses when idle")
 	flags.StringVar(&o.test, "test", "", "run the tests of whole members that match this `regexp`, in place of the faults")
 	flags.BoolVar(&o.short, "short", false, "with -test: run the short form of the tests")
-	flags.StringVar(&o.without, "without", "", "send no resets for these `reasons`, separated by commas, to see what they are needed for")
+	flags.Func("without", "send no resets for these `reasons`, separated by commas, to see what they are needed for", func(list string) error {
+		s.Without = splitList(list)
+		return nil
+	})
 	flags.BoolVar(&o.packets, "packets", false, "print a line for each packet, to find where two runs part")
-	flags.BoolVar(&o.twice, "twice", false, "run each seed again, with another pace of the collector and with a story, and compare")
-	flags.BoolVar(&o.onlyRepeat, "only-repeat", false, "like -twice, but a broken rule is no failure")
+	flags.BoolVar(&o.twice, "twice", false, "run each seed again, with another pace of the collector and with a trace, and compare")
 	flags.BoolVar(&o.shrink, "shrink", false, "drop faults while the seed still fails, and print the command for the rest")
 	flags.IntVar(&o.otherSeeds, "other-seeds", 50, "with -shrink: seeds on which the last three faults are tried, if more remain")
 	flags.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "runs at a time")
@@ -146,14 +171,14 @@ func parse(args []string, help io.Writer) (o options, err error) {
 	if err != nil {
 		return o, err
 	}
-	for _, text := range strings.FieldsFunc(*keep, func(r rune) bool { return r == ',' || r == ' ' }) {
+	for _, text := range splitList(*keep) {
 		number, err := strconv.Atoi(text)
 		if err != nil {
 			return o, fmt.Errorf("-keep has %q, which is not the number of a fault", text)
 		}
 		o.Keep = append(o.Keep, number)
 	}
-	o.Seed, o.json, o.twice = o.seeds[0], *format == "json", o.twice || o.onlyRepeat
+	o.Seed, o.json = o.seeds[0], *format == "json"
 	o.Device = strings.ToLower(strings.TrimSpace(o.Device))
 	switch {
 	case flags.NArg() > 0:
@@ -164,8 +189,12 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, errors.New("-other-seeds must not be negative")
 	case o.jobs < 1:
 		return o, errors.New("-jobs must be at least 1")
-	case len(o.seeds) > 1 && (o.shrink || o.Device != "" || o.profile != ""):
-		return o, errors.New("-shrink, -device and -cpuprofile need one seed")
+	case len(o.seeds) > 1 && (o.shrink || o.Device != "" || o.profile != "" || o.write != ""):
+		return o, errors.New("-shrink, -device, -write and -cpuprofile need one seed")
+	case o.write != "" && (o.test != "" || o.Events != ""):
+		return o, errors.New("-write excludes -test and -events")
+	case o.stories != "" && (o.shrink || o.write != "" || o.test != "" || len(scenarioArgs(o.Scenario)) > 0):
+		return o, errors.New("a story has its own machines and faults, so -stories excludes -shrink, -write, -test and the flags that choose them")
 	case o.shrink && (o.twice || o.json || o.Device != "" || o.Events != ""):
 		return o, errors.New("-shrink excludes -twice, -device, -events and -o json")
 	case o.short && o.test == "":
@@ -174,6 +203,10 @@ func parse(args []string, help io.Writer) (o options, err error) {
 		return o, errors.New("-test excludes -shrink, -device and the flags that choose faults and devices")
 	}
 	return o, o.Check()
+}
+
+func splitList(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
 func printHelp(w io.Writer, flags *flag.FlagSet) {
@@ -201,6 +234,7 @@ func scenarioArgs(s scenario.Scenario) (args []string) {
 	add("-keep", strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Keep), "[]"), " ", ","), "")
 	add("-wait", s.Wait, usual.Wait)
 	add("-users", s.Users, usual.Users)
+	add("-desks", s.Desks, usual.Desks)
 	add("-crowd", s.Crowd, 0)
 	add("-in-networks", s.InNetworks, usual.InNetworks)
 	add("-cores", s.Cores, usual.Cores)
@@ -217,14 +251,18 @@ func (o *options) command() string {
 	if o.test != "" {
 		args = append(args, "-test", "'"+strings.ReplaceAll(o.test, "$", `\$\$`)+"'") // for make, within the quotes of ARGS
 	}
-	if o.without != "" {
-		args = append(args, "-without", strings.ReplaceAll(o.without, " ", ""))
+	if len(o.Without) > 0 {
+		args = append(args, "-without", strings.Join(o.Without, ","))
 	}
 	if o.short {
 		args = append(args, "-short")
 	}
-	if len(args) == 0 {
-		return fmt.Sprint("make replay SEED=", o.Seed)
+	command := fmt.Sprint("make replay SEED=", o.Seed)
+	if o.stories != "" {
+		command = fmt.Sprintf("make stories STORY=%s SEED=%d", o.stories, o.Seed)
 	}
-	return fmt.Sprintf(`make replay SEED=%d ARGS="%s"`, o.Seed, strings.Join(args, " "))
+	if len(args) == 0 {
+		return command
+	}
+	return fmt.Sprintf(`%s ARGS="%s"`, command, strings.Join(args, " "))
 }

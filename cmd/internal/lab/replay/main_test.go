@@ -23,7 +23,7 @@ func TestWrongUsage(t *testing.T) {
 		"-shrink -twice":                "-shrink excludes",
 		"-test TestCalm -crowd 5":       "-test excludes",
 		"-faults kill,flood":            `no fault "flood"`,
-		"-faults upstream-new-address":  "only make long NAME=lab has",
+		"-faults upstream-new-address":  "only the lab and its story have",
 		"-count 3 -keep 4":              "from 1 to 3",
 		"-keep one":                     "not the number of a fault",
 		"-crowd 2000001":                "from 0 to 2000000",
@@ -88,22 +88,28 @@ func TestShrinkLeavesTheCauses(t *testing.T) {
 func TestVerdict(t *testing.T) {
 	broken := []judge.Step{{Number: 2, Name: "kill", Figures: []judge.Figure{{Kind: judge.Pings, Who: "a to b", Seconds: 11}}}}
 	for name, c := range map[string]struct {
-		result     result
-		onlyRepeat bool
-		want       bool
+		result result
+		want   bool
 	}{
 		"passed":                            {result: result{Passed: true}, want: true},
 		"a broken rule":                     {result: result{Steps: broken}},
-		"a broken rule, which repeats":      {result: result{Steps: broken}, onlyRepeat: true, want: true},
-		"a crash, which repeats":            {result: result{Error: "panic"}, onlyRepeat: true},
-		"passed, but the second run is new": {result: result{Passed: true, Differs: "so"}, onlyRepeat: true},
+		"a crash":                           {result: result{Error: "panic"}},
+		"passed, but the second run is new": {result: result{Passed: true, Differs: "so"}},
+		"fails as it must":                  {result: result{Steps: broken, MustFail: true}, want: true},
+		"must fail, and passes":             {result: result{Passed: true, MustFail: true}},
+		"must fail, and crashes":            {result: result{Error: "panic", MustFail: true}},
 	} {
 		c.result.Digest, c.result.Repeat = "abc", "make replay SEED=1"
-		var out strings.Builder
-		passed, err := report(&out, options{onlyRepeat: c.onlyRepeat}, []result{c.result})
-		namesCommand := strings.Contains(out.String(), "repeat: make replay SEED=1\n")
-		if err != nil || passed != c.want || !strings.HasSuffix(out.String(), "\ndigest abc\n") || namesCommand != (name != "passed") {
-			t.Errorf("%s: passed %v, %v; printed\n%s", name, passed, err, &out)
+		for _, report := range []func(io.Writer, []result) (bool, error){
+			func(w io.Writer, r []result) (bool, error) { return report(w, options{}, r) },
+			func(w io.Writer, r []result) (bool, error) { return reportStories(w, options{}, nil, r) },
+		} {
+			var out strings.Builder
+			passed, err := report(&out, []result{c.result})
+			namesCommand := strings.Contains(out.String(), "repeat: make replay SEED=1\n")
+			if err != nil || passed != c.want || !strings.HasSuffix(out.String(), "\ndigest abc\n") || namesCommand == c.want {
+				t.Errorf("%s: passed %v, %v; printed\n%s", name, passed, err, &out)
+			}
 		}
 	}
 }

@@ -24,25 +24,31 @@ func (o *options) collectorPace() int {
 	return 300
 }
 
-// runSeeds runs all seeds. A single one prints as it runs. Of several, progress gets a line each.
-func runSeeds(ctx context.Context, w *world, o options, stdout, progress io.Writer) ([]result, error) {
+// forEachSeed returns the options of one run for each seed.
+func (o options) forEachSeed() (runs []options) {
+	for _, o.Seed = range o.seeds {
+		runs = append(runs, o)
+	}
+	return runs
+}
+
+// runAll makes some runs. A single one prints as it runs. Of several, progress gets a line each.
+func runAll(ctx context.Context, w *world, runs []options, stdout, progress io.Writer) ([]result, error) {
 	live := io.Discard
 	switch {
-	case len(o.seeds) == 1 && o.json:
+	case len(runs) == 1 && runs[0].json:
 		live = progress
-	case len(o.seeds) == 1:
+	case len(runs) == 1:
 		live = stdout
 	}
-	results := make([]result, len(o.seeds))
+	results := make([]result, len(runs))
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(o.jobs)
-	for i, seed := range o.seeds {
-		o := o
-		o.Seed = seed
+	group.SetLimit(runs[0].jobs)
+	for i, o := range runs {
 		group.Go(func() (err error) {
 			results[i], err = runSeed(ctx, w, o, live)
-			if err == nil && len(o.seeds) > 1 {
-				fmt.Fprintf(progress, "seed %d: %s\n", seed, results[i].summary())
+			if err == nil && len(runs) > 1 {
+				fmt.Fprintf(progress, "%s: %s\n", results[i].title(), results[i].summary())
 			}
 			return err
 		})
@@ -57,14 +63,22 @@ func runSeed(ctx context.Context, w *world, o options, live io.Writer) (result, 
 		return first, err
 	}
 	o.profile = ""
-	if o.Device == "" && o.test == "" && o.Events == "" {
-		o.Device = "dual1"
-	} else {
-		o.Device = ""
-	}
+	o.Device = o.otherTrace()
 	second, err := w.run(ctx, o, o.collectorPace()*2/3, io.Discard)
 	first.Differs = difference(first, second)
 	return first, err
+}
+
+// otherTrace returns a device to trace if the options name none, and otherwise "".
+func (o *options) otherTrace() string {
+	if o.Device != "" || o.test != "" || o.Events != "" {
+		return ""
+	}
+	plan, err := o.Plan()
+	if err != nil || len(plan.Devices) == 0 {
+		return ""
+	}
+	return plan.Devices[len(plan.Devices)/4].Name
 }
 
 // difference returns "" for two runs that are the same.
@@ -81,11 +95,26 @@ func difference(first, second result) string {
 	return text
 }
 
+// title names the run.
+func (r *result) title() string {
+	switch {
+	case r.Story == "":
+		return fmt.Sprint("seed ", r.Seed)
+	case len(r.Without) > 0:
+		return fmt.Sprintf("%s without %s, seed %d", r.Story, strings.Join(r.Without, ", "), r.Seed)
+	}
+	return fmt.Sprintf("%s, seed %d", r.Story, r.Seed)
+}
+
 func (r *result) summary() string {
 	verdict := "passed"
 	switch {
 	case r.Differs != "":
 		verdict = "DOES NOT REPEAT"
+	case r.MustFail && r.Error == "" && r.Passed:
+		verdict = "PASSED, BUT MUST FAIL"
+	case r.MustFail && r.Error == "":
+		verdict = "failed, as it must"
 	case !r.Passed:
 		verdict = "FAILED"
 	}
@@ -106,6 +135,20 @@ func (r *result) failures() (all []string) {
 	return all
 }
 
+// isRight reports whether a run has ended as it must.
+func (r *result) isRight() bool { return r.Differs == "" && r.Error == "" && r.Passed != r.MustFail }
+
+func (r *result) printFailures(w io.Writer) {
+	if r.isRight() {
+		return
+	}
+	failures := r.failures()
+	if r.MustFail && r.Passed {
+		failures = append(failures, r.whyItMustFail())
+	}
+	fmt.Fprintf(w, "\n%s:\n  %s\n  repeat: %s\n", r.title(), strings.Join(failures, "\n  "), r.Repeat)
+}
+
 // report prints the results, and ends with their digest.
 func report(w io.Writer, o options, results []result) (passed bool, err error) {
 	var steps []judge.Step
@@ -113,7 +156,7 @@ func report(w io.Writer, o options, results []result) (passed bool, err error) {
 	passed = true
 	for _, r := range results {
 		steps, digests = append(steps, r.Steps...), append(digests, cmp.Or(r.Digest, "missing"))
-		passed = passed && r.Differs == "" && r.Error == "" && (r.Passed || o.onlyRepeat)
+		passed = passed && r.isRight()
 	}
 	digest := combine(digests, "seeds")
 	if o.json {
@@ -123,9 +166,7 @@ func report(w io.Writer, o options, results []result) (passed bool, err error) {
 		judge.WriteTable(w, judge.Rows(steps))
 	}
 	for _, r := range results {
-		if failures := r.failures(); len(failures) > 0 {
-			fmt.Fprintf(w, "\nseed %d:\n  %s\n  repeat: %s\n", r.Seed, strings.Join(failures, "\n  "), r.Repeat)
-		}
+		r.printFailures(w)
 	}
 	fmt.Fprintf(w, "\n%s\ndigest %s\n", totals(o, results), digest)
 	return passed, nil

@@ -56,7 +56,7 @@ func shrinkSeed(ctx context.Context, w *world, o options, out io.Writer) error {
 	}
 	fmt.Fprintf(out, "\n%d of %d faults remain:\n  %s\n  repeat: %s\ndigest %s\n",
 		len(s.o.Keep), len(history), strings.Join(s.best.failures(), "\n  "), s.best.Repeat, s.best.Digest)
-	return nil
+	return s.o.writeStory(s.best, out)
 }
 
 // failsAt runs the faults that the options keep, and returns the number of the one that fails.

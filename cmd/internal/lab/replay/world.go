@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -29,39 +30,45 @@ type world struct {
 	source  string // the directory of the package, in which its tests run
 }
 
-func build(ctx context.Context, goCommand string) (_ *world, err error) {
-	source, err := exec.CommandContext(ctx, goCommand, "list", "-f", "{{.Dir}}", worldPackage).Output()
+// findWorld returns a world that is not built yet.
+func findWorld(ctx context.Context, goCommand string) (*world, error) {
+	source, err := exec.CommandContext(ctx, goCommand, "list", "-find", "-f", "{{.Dir}}", worldPackage).Output()
 	if err != nil {
 		return nil, fmt.Errorf("find the source of rootd with %s list: %w; run make replay in a clone of rootd", goCommand, err)
 	}
-	w := &world{source: strings.TrimSpace(string(source))}
+	return &world{source: strings.TrimSpace(string(source))}, nil
+}
+
+func (w *world) stories() fs.FS { return os.DirFS(filepath.Join(w.source, "stories")) }
+
+// build makes the program. The caller must remove it, also after an error.
+func (w *world) build(ctx context.Context, goCommand string) (err error) {
 	w.dir, err = os.MkdirTemp("", "rootd-replay-")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	w.program = filepath.Join(w.dir, "world")
 	g, err := overlay.Prepare(ctx, goCommand, w.dir)
-	if err == nil {
-		err = g.BuildTest(ctx, worldPackage, w.program)
-	}
 	if err != nil {
-		w.remove()
-		return nil, err
+		return err
 	}
-	return w, nil
+	return g.BuildTest(ctx, worldPackage, w.program)
 }
 
 func (w *world) remove() { _ = os.RemoveAll(w.dir) }
 
 // result is what one run has found.
 type result struct {
-	Seed    uint64       `json:"seed"`
-	Repeat  string       `json:"repeat"` // the command
-	Digest  string       `json:"digest"` // "": the run has crashed
-	Passed  bool         `json:"passed"`
-	Steps   []judge.Step `json:"steps,omitempty"`
-	Error   string       `json:"error,omitempty"`   // the end of the output, if the run has failed for another reason than a broken rule
-	Differs string       `json:"differs,omitempty"` // how a second run has differed
+	Story    string       `json:"story,omitempty"`
+	Without  []string     `json:"without,omitempty"` // the reasons for resets that were switched off
+	Seed     uint64       `json:"seed"`
+	Repeat   string       `json:"repeat"` // the command
+	Digest   string       `json:"digest"` // "": the run has crashed
+	Passed   bool         `json:"passed"`
+	MustFail bool         `json:"must_fail,omitempty"` // the story is about an open fault, or lacks a reason that it needs
+	Steps    []judge.Step `json:"steps,omitempty"`
+	Error    string       `json:"error,omitempty"`   // the end of the output, if the run has failed for another reason than a broken rule
+	Differs  string       `json:"differs,omitempty"` // how a second run has differed
 
 	CPU    time.Duration `json:"cpu_ns"`
 	Memory int64         `json:"memory_bytes"` // the most that was resident; 0: unknown
@@ -83,7 +90,7 @@ func (w *world) run(ctx context.Context, o options, gogc int, live io.Writer) (r
 	out := &output{live: live}
 	cmd := exec.CommandContext(ctx, w.program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = w.source, out, out
-	cmd.Env = append(append(os.Environ(), overlay.Environment(o.Seed)...), fmt.Sprint("GOGC=", gogc), "ROOTD_REPLAY_WITHOUT="+o.without)
+	cmd.Env = append(append(os.Environ(), overlay.Environment(o.Seed)...), fmt.Sprint("GOGC=", gogc), "ROOTD_REPLAY_WITHOUT="+strings.Join(o.Without, ","))
 	err = cmd.Run()
 	if ctx.Err() != nil {
 		return r, context.Cause(ctx)
@@ -91,7 +98,7 @@ func (w *world) run(ctx context.Context, o options, gogc int, live io.Writer) (r
 	if _, hasRun := errors.AsType[*exec.ExitError](err); err != nil && !hasRun {
 		return r, err
 	}
-	r = result{Seed: o.Seed, Repeat: o.command(), Digest: out.digest(), Passed: err == nil}
+	r = result{Story: o.stories, Without: o.Without, Seed: o.Seed, Repeat: o.command(), Digest: out.digest(), Passed: err == nil, MustFail: o.mustFail}
 	r.CPU, r.Memory = cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime(), mostResident(cmd.ProcessState)
 	if r.Passed && r.Digest == "" {
 		return r, fmt.Errorf("-test %s matches no test that runs whole members", o.test)
@@ -118,7 +125,11 @@ func privateDir() (string, error) {
 }
 
 func (o *options) testArgs(dir, steps string) ([]string, error) {
-	args := []string{"-test.timeout=0", "-world.dir", dir, "-world.seed", fmt.Sprint(o.Seed)}
+	timeout := time.Duration(0)
+	if o.stories != "" {
+		timeout = o.storyTimeout
+	}
+	args := []string{fmt.Sprint("-test.timeout=", timeout), "-world.dir", dir, "-world.seed", fmt.Sprint(o.Seed)}
 	args = append(args, fmt.Sprint("-test.short=", o.short), fmt.Sprint("-world.packets=", o.packets))
 	if o.profile != "" {
 		file, err := filepath.Abs(o.profile)
@@ -130,11 +141,15 @@ func (o *options) testArgs(dir, steps string) ([]string, error) {
 	if o.test != "" {
 		return append(args, "-test.v", "-test.run", o.test), nil
 	}
-	s, err := json.Marshal(o.Scenario)
-	if o.Events != "" {
-		return append(args, "-test.run", "^TestScale$", "-trial.scenario", string(s)), err
+	text, err := json.Marshal(o.Scenario)
+	if err != nil {
+		return nil, err
 	}
-	return append(args, "-test.run", "^TestTrial$", "-trial.scenario", string(s), "-trial.steps", steps), err
+	file, test := filepath.Join(dir, "scenario.json"), "^TestTrial$"
+	if o.Events != "" {
+		test = "^TestScale$"
+	}
+	return append(args, "-test.run", test, "-trial.scenario", file, "-trial.steps", steps), os.WriteFile(file, text, 0o600)
 }
 
 // brokenSteps returns the steps that have broken a rule.

@@ -2,7 +2,6 @@ package world
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -23,12 +22,6 @@ import (
 
 const (
 	devicesOfANetwork = 250
-	censusEvery       = time.Second
-	// heardWithin is twice the time between two packets to an idle device from the member that gets its keepalives.
-	heardWithin = 30 * time.Second
-	// spareHeardWithin is for the root that a device does not relay through. Its member sends an ECHO after 25 s without a packet of the
-	// device, and a subscription gets no answer. A client ranks a root lower only after 61 s of silence.
-	spareHeardWithin = 60 * time.Second
 	// arrivalsEachSecond is the rate at which the crowd starts.
 	arrivalsEachSecond = 10_000
 )
@@ -37,8 +30,9 @@ const (
 // random ones and forget them after 30 s. The devices of a network are chosen at random.
 func (f *twoRoots) planCrowd(s *scenario.Scenario, add func(number int, o homes.HomeOptions)) {
 	ids, agreed := f.crowdIdentities(s.Crowd)
-	f.preload(ids)
-	f.bob.preload(ids)
+	for _, w := range f.clusters() {
+		w.preload(ids)
+	}
 	networks := make([][]uint64, len(ids))
 	inNetworks := rand.New(rand.NewPCG(s.Seed, 11)).Perm(len(ids))[:int(float64(len(ids))*s.InNetworks)]
 	for i, numbers := range slices.Collect(slices.Chunk(inNetworks, devicesOfANetwork)) {
@@ -140,74 +134,4 @@ func (f *twoRoots) startGradually(all []*homes.Home) (ramp time.Duration) {
 		}
 	}
 	return ramp
-}
-
-// workingMember is a member that can serve devices.
-type workingMember struct {
-	*host
-	sinceMs int64 // its start, unless that was an upgrade
-}
-
-type workingMembers []workingMember
-
-// memberOf returns the member to which the path of a device to a root leads. It returns nil unless that member works, and the device has
-// heard it lately and since its start.
-func (all workingMembers) memberOf(device *client.Client, root vl1.Address, now int64) *host {
-	at, heard := device.Route(root, now)
-	previous := at.Addr().Prev() // see ReplaceEndpoint
-	within := heardWithin
-	if root != device.Upstream(now) {
-		within = spareHeardWithin
-	}
-	for _, m := range all {
-		isThere := at.Addr() == m.v4 || previous == m.v4
-		if !isThere || at.Port() != clientPort {
-			continue
-		}
-		// A member keeps the path to one socket of a client open, and that need not be the one from which the client sends.
-		if since := max(m.sinceMs, now-within.Milliseconds()); heard >= since || device.Heard(at) >= since {
-			return m.host
-		}
-	}
-	return nil
-}
-
-// serve reports whether a device has a member at the root that it relays through, and the configuration of its network.
-func (all workingMembers) serve(device *client.Client, now int64) bool {
-	return all.memberOf(device, device.Upstream(now), now) != nil && !device.LacksConfiguration()
-}
-
-// outage follows a time in which devices of the crowd are out.
-type outage struct {
-	began, told     time.Time
-	most            int           // that were out at once; 0: there is no outage
-	half, nearlyAll time.Duration // until so many of them were served again; 0: not yet
-}
-
-// note takes the result of a census, and returns what is to be told, or "".
-func (o *outage) note(out int) string {
-	const tellEvery = 5 * time.Second
-	if o.most == 0 {
-		*o = outage{began: time.Now()}
-	}
-	if out > o.most {
-		o.most, o.half, o.nearlyAll = out, 0, 0
-	}
-	elapsed := time.Since(o.began)
-	if o.half == 0 && 2*out <= o.most {
-		o.half = elapsed
-	}
-	if o.nearlyAll == 0 && 100*out <= o.most {
-		o.nearlyAll = elapsed
-	}
-	switch {
-	case out == 0 && o.most > 0:
-		text := fmt.Sprintf("%d were out; 50 %% were served after %v, 99 %% after %v, all after %v", o.most, o.half, o.nearlyAll, elapsed)
-		o.most = 0
-		return text
-	case out > 0 && time.Since(o.told) >= tellEvery:
-		o.told = time.Now()
-		return fmt.Sprintf("%d are out", out)
-	}
-	return ""
 }

@@ -23,6 +23,12 @@ var (
 	worldPackets = flag.Bool("world.packets", false, "in a replay, print a line for each packet")
 )
 
+// replayOnly has what only the build of a replay can change in the members. Otherwise its functions are nil.
+var replayOnly struct {
+	scalePace      func(share float64)
+	setSmallMember func(sessions int)
+}
+
 func isReplay() bool { return os.Getenv(overlay.SeedVariable) != "" }
 
 // replayOrParallel seeds the keys and nonces of a replay, which has the process to itself. Other worlds run in parallel.

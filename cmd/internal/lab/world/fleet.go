@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -65,7 +66,29 @@ func withTwoRoots(t *testing.T, seed uint64, change func(*earth), f func(*twoRoo
 	})
 }
 
-// settleIn starts the members. Clients begin with a planet that lists all of them.
+// clusters returns those that have members.
+func (f *twoRoots) clusters() []*world {
+	if len(f.bob.hosts) == 0 {
+		return []*world{f.world}
+	}
+	return []*world{f.world, f.bob}
+}
+
+// settleAsGuest starts one member behind a home router, and a foreign root with another planet as its upstream. Clients have that planet.
+func (f *twoRoots) settleAsGuest() {
+	f.Helper()
+	for _, w := range []*world{f.bob, f.world} {
+		w.addMember(0)
+		w.settle()
+	}
+	f.planet = f.bob.leader().Cluster.View().State().Planet.World
+	f.hosts[0].putBehindRouter()
+	_, err := f.leader().Upstream.SetUpstream(f.Context(), &admin.UpstreamChange{Planet: f.planet.AppendBinary(nil)})
+	f.must(err)
+	f.until("the upstream answers", time.Minute, func() bool { return f.leader().Upstream.Status().Answering() > 0 })
+}
+
+// settleIn starts the members. Clients begin with a planet that lists all of them. Bob may have none.
 func (f *twoRoots) settleIn(alice, bob []int) {
 	f.Helper()
 	signs, err := vl1.GenerateSigningKey()
@@ -73,11 +96,15 @@ func (f *twoRoots) settleIn(alice, bob []int) {
 		f.Fatal(err)
 	}
 	first := &vl1.World{Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: uint64(time.Now().UnixMilli()), UpdateKey: signs.Public()}
-	for _, w := range []*world{f.world, f.bob} {
+	clusters := []*world{f.world, f.bob}
+	if len(bob) == 0 {
+		clusters = clusters[:1]
+	}
+	for _, w := range clusters {
 		first.Roots = append(first.Roots, vl1.Root{Identity: w.root(), Endpoints: w.hostAt(1).endpoints()})
 	}
 	first.Sign(signs)
-	for _, w := range []*world{f.bob, f.world} {
+	for _, w := range slices.Backward(clusters) {
 		w.planet, w.signs = first.AppendBinary(nil), signs
 		for _, city := range map[bool][]int{true: alice, false: bob}[w == f.world] {
 			w.addMember(city)
@@ -87,7 +114,7 @@ func (f *twoRoots) settleIn(alice, bob []int) {
 	}
 	want := 2 * len(f.ports) * (len(alice) + len(bob))
 	f.until("both clusters hand out all endpoints", 10*time.Minute, func() bool {
-		for _, w := range []*world{f.world, f.bob} {
+		for _, w := range clusters {
 			n := 0
 			f.planet = w.leader().Cluster.View().State().Planet.World
 			for _, r := range f.planet.Roots {

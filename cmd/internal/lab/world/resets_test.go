@@ -7,50 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/cmd/internal/lab/replay/scenario"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 var gapCrowd = flag.Int("world.gap", 900, "devices in TestShortGapMovesNobody; more than half of them are at the member that has the gap")
-
-// All members of Alice have restarted since the users met the gateway, so only the log tells who they are.
-func TestGatewayIsBackForAllUsers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long")
-	}
-	s := scenario.Default()
-	s.Seed, s.Users = *worldSeed, 100
-	inTrial(t, s, t.Output(), func(tr *trial) {
-		members := map[*faults.Member]bool{}
-		for _, d := range tr.Devices {
-			if d.User {
-				members[d.Via] = true
-			}
-		}
-		if len(members) < 3 {
-			tr.fleet.Fatalf("the users are at %d members, want three", len(members))
-		}
-		tr.deal("gateway-power-cut", "alice-dies", "gateway-power-cut")
-		for _, step := range tr.Steps {
-			if broken := step.Violations(); len(broken) > 0 && step.Name == "gateway-power-cut, repair" {
-				tr.fleet.Errorf("fault %d: %v", step.Number, broken)
-			}
-		}
-	})
-}
-
-// deal deals faults in this order.
-func (tr *trial) deal(names ...string) {
-	all := faults.All()
-	for i, name := range names {
-		f := all[slices.IndexFunc(all, func(f faults.Fault) bool { return f.Name == name })]
-		if err := tr.Deal(tr.ctx, faults.Numbered{Number: i + 1, Fault: f}); err != nil {
-			tr.fleet.Fatal(err)
-		}
-	}
-}
 
 // A member and all devices lose each other for a moment. A gap of five seconds is a failure, and only gives a figure.
 func TestShortGapMovesNobody(t *testing.T) {
@@ -58,22 +21,21 @@ func TestShortGapMovesNobody(t *testing.T) {
 		t.Skip("long")
 	}
 	s := scenario.Default()
-	s.Seed, s.Users, s.Crowd = *worldSeed, 0, *gapCrowd
+	s.Seed, s.Users, s.Desks, s.Crowd = *worldSeed, 0, 0, *gapCrowd
 	inTrial(t, s, t.Output(), func(tr *trial) {
 		time.Sleep(30 * time.Second) // until the devices have their members and standbys
 		tr.fleet.set("steering", "off")
 		time.Sleep(10 * time.Second)
-		devices := []string{""} // the crowd
+		devices := []string{"crowd"}
 		for _, d := range tr.Devices {
 			devices = append(devices, d.Name)
 		}
 		member := tr.servers[1]
-		cut, heal := tr.Cutting("gap", []string{member.Name}, devices)
 		for _, gap := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second} {
 			began, had := time.Now(), tr.crowdAt(member)
-			_ = cut.Do() // these cannot fail
-			time.Sleep(gap)
-			_ = heal.Do()
+			a, err := tr.Prepare(tr.ctx, story.Say("cut", member.Name, "from", devices), story.Say("heal").Later(gap))
+			tr.fleet.must(err)
+			tr.fleet.must(a.Do())
 			time.Sleep(12 * time.Second)
 			reset, moved := tr.crowdResetSince(began), had-tr.crowdAt(member)
 			figure := fmt.Sprintf("a gap of %v at a member with %d devices: %d were reset, and %d have moved", gap, had, reset, moved)

@@ -2,6 +2,7 @@ package world
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -19,6 +20,16 @@ import (
 type commandResult struct {
 	stdout, stderr string
 	code           int
+}
+
+// rootctl runs a command that reads no input, as an operator does in a shell on this machine.
+func (h *host) rootctl(ctx context.Context, args ...string) error {
+	shell := &incarnation{host: h} // its sockets do not end with rootd
+	at := terminal{input: strings.NewReader(""), screen: new(strings.Builder)}
+	if o := shell.runRootctl(ctx, identities(h.w, identityOfDevices, 1)[0], at, args); o.code != 0 {
+		return fmt.Errorf("%s: rootctl %s: %s", h.name, strings.Join(args, " "), o.stderr)
+	}
+	return nil
 }
 
 // terminal is the input and the output of one command.

@@ -1,6 +1,7 @@
 package world
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"math"
@@ -15,9 +16,6 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/replay/scenario"
 )
 
-// scalePace is nil unless the tests were built for a replay.
-var scalePace func(share float64)
-
 // scaleRun is Alice and Bob in the cities in which ZeroTier ran them, with a crowd in all cities of the table. It needs no lock, because
 // the goroutines of a replay take turns.
 type scaleRun struct {
@@ -28,6 +26,8 @@ type scaleRun struct {
 	verdicts *verdictWatch
 	last     scaleCensus
 	crowd    []*homes.Home
+	service  *serviceWatch
+	ramp     time.Duration       // in which the clients start; 0 afterwards
 	cores    float64             // of each member
 	started  map[*host]time.Time // the last start that was not an upgrade
 }
@@ -59,12 +59,10 @@ func (r *scaleRun) setCores(count float64) {
 		h.cores.Resize(count)
 	}
 	if count < 1 {
-		scalePace(count)
+		replayOnly.scalePace(count)
 		r.udp.LimitBuffers(max(leastBuffer, int(count*float64(daemon.DefaultConfig().UDP.ReceiveBuffer))))
 	}
 }
-
-func (r *scaleRun) clusters() [2]*world { return [2]*world{r.world, r.bob} }
 
 func (r *scaleRun) allHosts() []*host { return slices.Concat(r.hosts, r.bob.hosts) }
 
@@ -93,9 +91,14 @@ func (r *scaleRun) startCrowd() {
 	withoutDevices, _ := r.measureIdleMinute()
 
 	r.printf("%d devices, %.0f %% of them in networks; %g cores for each member", len(r.crowd), 100*r.scenario.InNetworks, r.cores)
-	lastStart := time.Now().Add(r.startGradually(r.crowd))
+	r.ramp = r.startGradually(r.crowd)
+	lastStart := time.Now().Add(r.ramp)
+	ctx, cancel := context.WithCancel(r.Context())
+	r.closers = append(r.closers, cancel)
+	r.service = watchService(ctx, r.world, r.crowd)
 	r.printf("%s", scaleHeading)
 	r.observe("start", func() {})
+	r.ramp = 0
 	time.Sleep(time.Until(lastStart.Add(time.Minute)))
 	for {
 		near := r.percentNear()

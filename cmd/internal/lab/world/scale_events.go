@@ -118,7 +118,7 @@ func (r *scaleRun) restore() {
 	if err := os.WriteFile(keyFile, []byte(key.String()), 0o600); err != nil {
 		r.Fatal(err)
 	}
-	r.rootctl(hosts[0], "backup", "save", backup, "--recipient", key.Recipient().String())
+	r.must(hosts[0].rootctl(r.Context(), "backup", "save", backup, "--recipient", key.Recipient().String()))
 	r.observe("Alice is lost", func() { killAll(hosts) }, hosts...)
 	for _, h := range hosts {
 		if err := os.RemoveAll(h.dir); err != nil {
@@ -127,7 +127,8 @@ func (r *scaleRun) restore() {
 		r.started[h] = time.Now()
 	}
 	r.observe("Alice is restored", func() {
-		r.rootctl(hosts[0], append([]string{"restore", backup, "--recovery-key", keyFile, "--yes"}, hosts[0].machineFlags()...)...)
+		restore := append([]string{"restore", backup, "--recovery-key", keyFile, "--yes"}, hosts[0].machineFlags()...)
+		r.must(hosts[0].rootctl(r.Context(), restore...))
 		for i, h := range hosts {
 			if i > 0 {
 				r.join(h)
@@ -137,12 +138,4 @@ func (r *scaleRun) restore() {
 		}
 		r.awaitHealthy(r.world)
 	})
-}
-
-func (r *scaleRun) rootctl(h *host, args ...string) {
-	shell, prober := &incarnation{host: h}, identities(r, identityOfDevices, 1)[0]
-	at := terminal{input: strings.NewReader(""), screen: new(strings.Builder)}
-	if o := shell.runRootctl(r.Context(), prober, at, args); o.code != 0 {
-		r.Fatalf("%s: rootctl %s: %s", h.name, strings.Join(args, " "), o.stderr)
-	}
 }

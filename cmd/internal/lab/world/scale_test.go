@@ -1,7 +1,6 @@
 package world
 
 import (
-	"encoding/json"
 	"io"
 	"net/netip"
 	"os"
@@ -9,20 +8,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/rootd/rootd/cmd/internal/lab/replay/scenario"
 )
 
-// TestScale runs six and six members and a crowd through the events of a scenario, and prints a row for each. It fails if a device is not
-// served in the end, or a member that works is declared down. docs/internals/crowd.md describes it.
+// TestScale runs six and six members and a crowd through the events of a scenario, and prints a row for each. It fails if devices are out
+// for too long, or a member that works is declared down. docs/internals/crowd.md describes it.
 func TestScale(t *testing.T) {
-	if *trialScenario == "" || scalePace == nil {
-		t.Skip("make long NAME=crowd runs it")
-	}
-	var s scenario.Scenario
-	if err := json.Unmarshal([]byte(*trialScenario), &s); err != nil {
-		t.Fatal(err)
-	}
+	s := replayedScenario(t)
 	r := &scaleRun{scenario: s, out: os.Stdout, started: map[*host]time.Time{}}
 	withTwoRoots(t, s.Seed, r.connect, func(fleet *twoRoots) {
 		r.twoRoots = fleet
@@ -90,5 +81,15 @@ func TestShortfall(t *testing.T) {
 		if got := strings.Join(strings.Fields(s.String()), " "); got != want {
 			t.Errorf("%v: %q, want %q", devices, got, want)
 		}
+	}
+}
+
+func TestLongestShortfall(t *testing.T) {
+	var s shortfall
+	for second, n := range []int{0, 5, 5, 0, 1, 9, 1, 0, 2} {
+		s.note(time.Duration(second)*time.Second, n)
+	}
+	if got := s.longest(); got != 3*time.Second {
+		t.Errorf("%v, want 3s", got)
 	}
 }

@@ -5,21 +5,61 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/cores"
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 // This file watches a run at scale, and prints its rows.
 
-// scaleCensus is what the devices have at one moment, by their own tables of paths.
+const (
+	// heardWithin is twice the time between two packets to an idle device from the member that gets its keepalives.
+	heardWithin = 30 * time.Second
+	// spareHeardWithin is for the root that a device does not relay through. Its member sends an ECHO after 25 s without a packet of the
+	// device, and a subscription gets no answer. A client ranks a root lower only after 61 s of silence.
+	spareHeardWithin = 60 * time.Second
+)
+
+// workingMember is a member that can serve devices.
+type workingMember struct {
+	*host
+	sinceMs int64 // its start, unless that was an upgrade
+}
+
+type workingMembers []workingMember
+
+// memberOf returns the member to which the path of a device to a root leads. It returns nil unless that member works, and the device has
+// heard it lately and since its start.
+func (all workingMembers) memberOf(device *client.Client, root vl1.Address, now int64) *host {
+	at, heard := device.Route(root, now)
+	within := heardWithin
+	if root != device.Upstream(now) {
+		within = spareHeardWithin
+	}
+	for _, m := range all {
+		if at != netip.AddrPortFrom(m.v4, clientPort) {
+			continue
+		}
+		// A member keeps the path to one socket of a client open, and that need not be the one from which the client sends.
+		if since := max(m.sinceMs, now-within.Milliseconds()); heard >= since || device.Heard(at) >= since {
+			return m.host
+		}
+	}
+	return nil
+}
+
+// scaleCensus is what the devices have at one moment. Their members are those of their own tables of paths.
 type scaleCensus struct {
 	members  [][2]*host // of each device at Alice and Bob; nil: none that works
 	out      int        // devices that are not served
@@ -37,7 +77,7 @@ func (r *scaleRun) census() scaleCensus {
 	}
 	c := scaleCensus{members: make([][2]*host, r.scenario.Crowd)}
 	r.homes.InspectAll(func(number int, device *client.Client, now int64) {
-		isPlaced, isOut, upstream := true, device.LacksConfiguration(), device.Upstream(now)
+		isPlaced := true
 		for i, w := range r.clusters() {
 			h := working.memberOf(device, w.identity.Address, now)
 			if h == nil && r.last.members != nil && isBetweenMembers(device, r.last.members[number][i], now) {
@@ -45,18 +85,14 @@ func (r *scaleRun) census() scaleCensus {
 			}
 			c.members[number][i] = h
 			isPlaced = isPlaced && (h != nil || !runs[i])
-			isOut = isOut || (h == nil && upstream == w.identity.Address)
 		}
 		if !isPlaced {
-			c.unplaced++
-		}
-		if isOut {
-			c.out++
-		}
-		if isOut || (!isPlaced && c.out == 0) {
-			c.example = number
+			c.unplaced, c.example = c.unplaced+1, number
 		}
 	})
+	if out := r.service.out(); len(out) > 0 {
+		c.out, c.example = len(out), out[0]
+	}
 	r.last = c
 	return c
 }
@@ -127,6 +163,19 @@ func (s *shortfall) until(percent int) string {
 	return text
 }
 
+// longest returns the longest time in which some device has lacked it without a break.
+func (s *shortfall) longest() (longest time.Duration) {
+	var lasts time.Duration
+	for _, p := range s.history {
+		lasts += censusEvery
+		if p.devices == 0 {
+			lasts = 0
+		}
+		longest = max(longest, lasts)
+	}
+	return longest
+}
+
 func (s *shortfall) String() string {
 	return fmt.Sprintf("%7d %6s %6s %6s", s.most, s.until(50), s.until(1), s.until(0))
 }
@@ -150,6 +199,7 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 	var out, toMove shortfall
 	var now scaleCensus
 	time.Sleep(time.Millisecond) // a kill has happened then
+	r.service.noteChange()
 	for calmSince := began; time.Since(calmSince) < calmFor; time.Sleep(censusEvery) {
 		now = r.census()
 		after, staying := time.Since(began), now.unplaced
@@ -186,6 +236,16 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 	if wrong != "" {
 		r.Errorf("%s: %s", name, wrong)
 	}
+	if limit := r.outageLimit(out.most); out.longest() > limit {
+		r.Errorf("%s: devices were out for %v, and may be for %v", name, out.longest(), limit.Round(time.Second))
+	}
+}
+
+// outageLimit is the rule on outages, plus the time in which the cores of one member take so many devices. Devices that are still
+// starting have more time.
+func (r *scaleRun) outageLimit(devices int) time.Duration {
+	work := time.Duration(float64(time.Duration(devices)*(cores.Session+cores.Configuration)) / r.cores)
+	return judge.OutageLimit*time.Second + work + r.ramp
 }
 
 // describe prints the paths of a device, and what the members have of it.

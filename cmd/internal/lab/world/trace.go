@@ -15,11 +15,11 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// story prints what one device sends and gets, and what each member concludes.
+// trace prints what one device sends and gets, and what each member concludes.
 //
 // It must not change the run. So it starts no goroutine and no timer, and makes no map: each of these draws a random number.
 // make replay ARGS=-twice checks that.
-type story struct {
+type trace struct {
 	tr     *trial
 	device vl1.Address
 	home   *homes.Home
@@ -36,42 +36,42 @@ type frameFlow struct {
 	last   time.Time
 }
 
-func (tr *trial) tellStory(o *homes.HomeOptions) *story {
-	s := &story{tr: tr, device: o.Client.Identity.Address, views: make([]string, len(tr.servers))}
-	o.Trace, o.Notice = s.packet, s.notice
+func (tr *trial) beginTrace(o *homes.HomeOptions) *trace {
+	tc := &trace{tr: tr, device: o.Client.Identity.Address, views: make([]string, len(tr.servers))}
+	o.Trace, o.Notice = tc.packet, tc.notice
 	for _, server := range tr.servers {
 		server.host.logs.tee(func(line []byte) {
 			_, message, _ := bytes.Cut(bytes.TrimSpace(line), []byte(" msg="))
 			tr.printf("  %s logs %s", server.Name, message)
 		})
 	}
-	return s
+	return tc
 }
 
-func (s *story) packet(isSent bool, at netip.AddrPort, p vl1.Packet) {
+func (tc *trace) packet(isSent bool, at netip.AddrPort, p vl1.Packet) {
 	peer, format := p.Source(), "  gets %s from %s at %s"
 	if isSent {
 		peer, format = p.Dest(), "  sends %s to %s at %s"
 	}
-	if p.Verb() == vl1.VerbFrame && s.goesOn(frameFlow{isSent, peer, at, time.Now()}) {
+	if p.Verb() == vl1.VerbFrame && tc.goesOn(frameFlow{isSent, peer, at, time.Now()}) {
 		return
 	}
 	if p.Hops() > 0 {
 		format += ", relayed"
 	}
-	s.tr.printf(format, describePacket(p), s.peerName(peer), s.endpointName(at))
+	tc.tr.printf(format, describePacket(p), tc.peerName(peer), tc.endpointName(at))
 }
 
 // goesOn reports whether a frame takes the way of the one before it, without a gap. Such frames are left out.
-func (s *story) goesOn(frame frameFlow) bool {
+func (tc *trace) goesOn(frame frameFlow) bool {
 	const gap = 1500 * time.Millisecond
-	for i, flow := range s.frames {
+	for i, flow := range tc.frames {
 		if flow.isSent == frame.isSent && flow.peer == frame.peer {
-			s.frames[i] = frame
+			tc.frames[i] = frame
 			return flow.at == frame.at && frame.last.Sub(flow.last) < gap
 		}
 	}
-	s.frames = append(s.frames, frame)
+	tc.frames = append(tc.frames, frame)
 	return false
 }
 
@@ -89,31 +89,31 @@ func describePacket(p vl1.Packet) string {
 	return p.Verb().String()
 }
 
-func (s *story) notice(n client.Notice) {
-	peer, at := s.peerName(n.Peer), s.endpointName(n.At)
+func (tc *trace) notice(n client.Notice) {
+	peer, at := tc.peerName(n.Peer), tc.endpointName(n.At)
 	switch n.Kind {
 	case client.Learned:
-		s.tr.printf("  learns a path to %s at %s", peer, at)
+		tc.tr.printf("  learns a path to %s at %s", peer, at)
 	case client.Redirected:
-		s.tr.printf("  is redirected by %s to %s, with priority %d", peer, at, n.Value)
+		tc.tr.printf("  is redirected by %s to %s, with priority %d", peer, at, n.Value)
 	case client.PathsReset:
-		s.tr.printf("  is reset by %s", peer)
+		tc.tr.printf("  is reset by %s", peer)
 	case client.PushRefused:
-		s.tr.printf("  refuses a push of %s: too many", peer)
+		tc.tr.printf("  refuses a push of %s: too many", peer)
 	case client.EndpointRefused:
-		s.tr.printf("  refuses %s as an endpoint of %s", at, peer)
+		tc.tr.printf("  refuses %s as an endpoint of %s", at, peer)
 	case client.Denied:
-		s.tr.printf("  is refused its configuration by %s", peer)
+		tc.tr.printf("  is refused its configuration by %s", peer)
 	}
 }
 
-func (s *story) peerName(a vl1.Address) string {
-	for _, w := range []*world{s.tr.fleet.world, s.tr.fleet.bob} {
+func (tc *trace) peerName(a vl1.Address) string {
+	for _, w := range tc.tr.fleet.clusters() {
 		if w.root().Address == a {
 			return w.name
 		}
 	}
-	for _, n := range s.tr.nodes {
+	for _, n := range tc.tr.nodes {
 		if n.home.Address() == a {
 			return n.Name
 		}
@@ -121,53 +121,53 @@ func (s *story) peerName(a vl1.Address) string {
 	return a.String()
 }
 
-func (s *story) endpointName(at netip.AddrPort) string {
+func (tc *trace) endpointName(at netip.AddrPort) string {
 	if !at.IsValid() {
 		return "no endpoint"
 	}
-	s.tr.Lock()
-	defer s.tr.Unlock()
-	if site := s.tr.siteOf(at.Addr()); site != nil && site.server != nil {
+	tc.tr.Lock()
+	defer tc.tr.Unlock()
+	if site := tc.tr.siteOf(at); site != nil && site.server != nil {
 		return fmt.Sprintf("%s (%v)", site.server.Name, at)
 	}
 	return at.String()
 }
 
-// observe prints the view of each member that has changed. s may be nil.
-func (s *story) observe() {
-	if s == nil {
+// observe prints the view of each member that has changed. tc may be nil.
+func (tc *trace) observe() {
+	if tc == nil {
 		return
 	}
-	for i, server := range s.tr.servers {
+	for i, server := range tc.tr.servers {
 		view := "does not run"
 		if l := server.host.running(); l != nil {
-			view = s.viewOf(l)
+			view = tc.viewOf(l)
 		}
-		if view != s.views[i] {
-			s.views[i] = view
-			s.tr.printf("  %s %s", server.Name, view)
+		if view != tc.views[i] {
+			tc.views[i] = view
+			tc.tr.printf("  %s %s", server.Name, view)
 		}
 	}
-	if paths := s.pathsToRoots(); paths != s.paths {
-		s.paths = paths
-		s.tr.printf("  has the paths%s", paths)
+	if paths := tc.pathsToRoots(); paths != tc.paths {
+		tc.paths = paths
+		tc.tr.printf("  has the paths%s", paths)
 	}
 }
 
 // pathsToRoots describes the paths among which the device chooses.
-func (s *story) pathsToRoots() string {
-	if s.home == nil {
+func (tc *trace) pathsToRoots() string {
+	if tc.home == nil {
 		return ""
 	}
 	var all []client.PathInfo
-	s.home.Inspect(func(device *client.Client, now int64) {
+	tc.home.Inspect(func(device *client.Client, now int64) {
 		if device != nil {
-			all = slices.Concat(device.Paths(s.tr.fleet.root().Address, now), device.Paths(s.tr.fleet.bob.root().Address, now))
+			all = slices.Concat(device.Paths(tc.tr.fleet.root().Address, now), device.Paths(tc.tr.fleet.bob.root().Address, now))
 		}
 	})
 	var text strings.Builder
 	for _, p := range all {
-		fmt.Fprintf(&text, "; %s from socket %d, priority %d, %d ms", s.endpointName(p.Endpoint), p.Socket, p.Priority, p.Latency)
+		fmt.Fprintf(&text, "; %s from socket %d, priority %d, %d ms", tc.endpointName(p.Endpoint), p.Socket, p.Priority, p.Latency)
 		if p.Chosen {
 			text.WriteString(", chosen")
 		}
@@ -176,11 +176,11 @@ func (s *story) pathsToRoots() string {
 }
 
 // viewOf returns where a member has the device: in its copy of the log, and in its session.
-func (s *story) viewOf(l *incarnation) string {
+func (tc *trace) viewOf(l *incarnation) string {
 	var text strings.Builder
 	var record table.Record
 	state := l.Cluster.View().State()
-	l.Cluster.View().Peer(s.device, &record)
+	l.Cluster.View().Peer(tc.device, &record)
 	text.WriteString("has it in the log")
 	for i, family := range []string{"IPv4", "IPv6"} {
 		member := "nobody"
@@ -192,11 +192,11 @@ func (s *story) viewOf(l *incarnation) string {
 	if record.Handoff.Target != 0 {
 		fmt.Fprintf(&text, " on its way to %s,", state.MemberName(record.Handoff.Target))
 	}
-	if resets := l.Root.Resets(s.device); len(resets) > 0 {
+	if resets := l.Root.Resets(tc.device); len(resets) > 0 {
 		last := resets[0]
 		fmt.Fprintf(&text, " has last wanted a reset at %s for %s,", last.At.Format(faults.ClockFormat), last.Reason)
 	}
-	session, _ := l.Root.Peer(s.device)
+	session, _ := l.Root.Peer(tc.device)
 	if len(session.Paths) == 0 {
 		text.WriteString(" and has no path")
 	} else {

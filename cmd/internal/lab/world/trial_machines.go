@@ -4,17 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// machines carries out faults in a world. It implements [faults.Machines].
+// machines carries out faults in a world. It implements [faults.Machines] and [faults.Simulator].
 type machines struct{ tr *trial }
+
+var _ faults.Simulator = machines{}
 
 func (ms machines) server(name string) *server {
 	return ms.tr.servers[slices.IndexFunc(ms.tr.servers, func(s *server) bool { return s.Name == name })]
@@ -28,18 +32,11 @@ func (ms machines) Kill(members ...*faults.Member) error {
 }
 
 func (ms machines) Stop(m *faults.Member) error {
-	s := ms.server(m.Name)
-	ms.tr.Change(func() { s.isStopping = true })
-	s.host.stop()
-	ms.tr.Change(func() { s.isStopping = false })
+	ms.server(m.Name).host.stop()
 	return nil
 }
 
-func (ms machines) Start(m *faults.Member) error {
-	s := ms.server(m.Name)
-	ms.tr.Change(func() { s.started = time.Now() })
-	return s.host.tryStart(time.Minute)
-}
+func (ms machines) Start(m *faults.Member) error { return ms.server(m.Name).host.tryStart(time.Minute) }
 
 // Freeze stops all input and output of a member. Unlike those of a stopped process, its timers go on.
 func (ms machines) Freeze(m *faults.Member, frozen bool) error {
@@ -82,8 +79,12 @@ func (ms machines) ReplaceEndpoint(ctx context.Context, m *faults.Member) error 
 }
 
 func (ms machines) Renumber(_ context.Context, machine string) error {
-	ms.tr.node(machine).home.Renumber()
-	ms.tr.cutStreams()
+	if ms.tr.Member(machine) != nil {
+		ms.server(machine).host.router.renumber()
+	} else {
+		ms.tr.node(machine).home.Renumber()
+	}
+	ms.tr.noteChange()
 	return nil
 }
 
@@ -110,7 +111,7 @@ func (ms machines) SetAccess(ctx context.Context, d *faults.Device, out bool) er
 
 func (ms machines) AwaitWhole(ctx context.Context) error {
 	return faults.Retry(ctx, 2*time.Minute, func() error {
-		for _, w := range []*world{ms.tr.fleet.world, ms.tr.fleet.bob} {
+		for _, w := range ms.tr.fleet.clusters() {
 			if !w.healthy() {
 				return fmt.Errorf("%s is not whole", w.name)
 			}
@@ -134,4 +135,71 @@ func (ms machines) Reports(ctx context.Context) (all []string) {
 		}
 	}
 	return all
+}
+
+func (ms machines) RestartRouter(d *faults.Device) { ms.tr.node(d.Name).home.RestartRouter() }
+
+func (ms machines) cluster(name string) *world {
+	all := ms.tr.fleet.clusters()
+	return all[slices.IndexFunc(all, func(w *world) bool { return w.name == name })]
+}
+
+func (ms machines) Rootctl(ctx context.Context, cluster string, args []string) error {
+	return ms.cluster(cluster).leader().host.rootctl(ctx, args...)
+}
+
+func (ms machines) ServerOf(d *faults.Device, cluster string) *faults.Member {
+	var at netip.AddrPort
+	ms.tr.node(d.Name).home.Inspect(func(c *client.Client, now int64) {
+		root := c.Upstream(now)
+		if cluster != "" {
+			root = ms.cluster(cluster).root().Address
+		}
+		at, _ = c.Route(root, now)
+	})
+	ms.tr.Lock()
+	defer ms.tr.Unlock()
+	if !at.IsValid() || ms.tr.siteOf(at) == nil {
+		return nil
+	}
+	return ms.tr.siteOf(at).server.Member
+}
+
+func (ms machines) Leader(cluster string) *faults.Member {
+	if l := ms.cluster(cluster).leads(); l != nil {
+		return ms.tr.Member(l.host.name)
+	}
+	return nil
+}
+
+func (ms machines) TakeResets() map[string]uint64 {
+	resets := map[string]uint64{}
+	for _, s := range ms.tr.servers {
+		s.resets.take(s.host.running(), resets)
+	}
+	return resets
+}
+
+// resetCount is how many resets the member of a host had sent when it was last asked.
+type resetCount struct {
+	of       *incarnation // nil: none ran
+	byReason map[string]uint64
+}
+
+// take adds the resets since the last call to a sum, also those of a member that has ended since. present may be nil.
+func (c *resetCount) take(present *incarnation, sum map[string]uint64) {
+	if c.of != present {
+		c.take(c.of, sum)
+		*c = resetCount{of: present}
+	}
+	if present == nil {
+		return
+	}
+	before := c.byReason
+	c.byReason = present.Root.ResetReasons()
+	for reason, n := range c.byReason {
+		if n > before[reason] {
+			sum[reason] += n - before[reason]
+		}
+	}
 }

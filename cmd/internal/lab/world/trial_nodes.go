@@ -25,7 +25,9 @@ type node struct {
 	home *homes.Home
 	ip   netip.Addr // in the virtual network
 
-	isAsleep     bool          // guarded by the lock of the trial
+	// The lock of the trial guards these.
+	isAsleep     bool
+	rootPackets  int           // from and to all servers
 	pings, names *faults.Probe // may be nil
 }
 
@@ -41,85 +43,102 @@ const (
 	trialFamily   = "1.14"
 	trialJitter   = 60 // ms
 	etherTypeIPv4 = 0x0800
+
+	multicastEvery = 30 * time.Second
 )
 
-// network returns the ID of a network of Alice. The nodes are in the first.
 func (tr *trial) node(name string) *node {
 	return tr.nodes[slices.IndexFunc(tr.nodes, func(n *node) bool { return n.Name == name })]
 }
 
 // addHome adds a home at a site. It gives the client what all clients of a trial have.
-func (tr *trial) addHome(name string, at site, o homes.HomeOptions) *homes.Home {
-	family, err := client.FamilyByName(trialFamily)
-	if err != nil {
-		tr.fleet.Fatal(err)
-	}
+func (tr *trial) addHome(name, version string, at *site, o homes.HomeOptions) *homes.Home {
+	family, err := client.FamilyByName(version)
+	tr.fleet.must(err)
 	o.Client.Family, o.Client.Planet, o.Client.Jitter = family, tr.fleet.planet, trialJitter
-	wanted := tr.scenario.Device
-	isTold := wanted != "" && (wanted == name || wanted == o.Client.Identity.Address.String())
-	if isTold {
-		tr.story = tr.tellStory(&o)
+	wanted := tr.plan.Device
+	isTraced := wanted != "" && (wanted == name || wanted == o.Client.Identity.Address.String())
+	if isTraced {
+		tr.trace = tr.beginTrace(&o)
 	}
 	tr.Lock()
 	tr.sites = append(tr.sites, at)
 	tr.Unlock()
 	home := tr.fleet.homes.Add(o)
-	if isTold {
-		tr.story.home = home
+	if isTraced {
+		tr.trace.home = home
 	}
 	return home
 }
 
+// addNodes puts the devices of the plan into the first network.
 func (tr *trial) addNodes() {
-	plans := slices.DeleteFunc(faults.DevicePlans(), func(p faults.DevicePlan) bool { return p.Island || p.Idle })
-	plans = append(plans, faults.OfficePlans(tr.scenario.Users)...)
-	ids, err := client.Synthetics(rand.NewPCG(tr.scenario.Seed, 5), len(plans))
-	if err != nil {
-		tr.fleet.Fatal(err)
+	ids, err := client.Synthetics(rand.NewPCG(tr.plan.Seed, 5), len(tr.plan.Devices))
+	tr.fleet.must(err)
+	for _, w := range tr.fleet.clusters() {
+		w.preload(ids)
 	}
-	tr.fleet.preload(ids)
-	tr.fleet.bob.preload(ids)
 	tr.fleet.createNetwork(0)
 	tr.fleet.admit(0, ids)
 	var nodes []*node
-	for i, plan := range plans {
+	for i, plan := range tr.plan.Devices {
 		plan.Names = plan.Names && isReplay() // only that runtime can run the IP stack of the DNS in virtual time
-		nodes = append(nodes, tr.newNode(plan, ids[i]))
+		nodes = append(nodes, tr.newNode(plan, ids[i], nodes))
 	}
 	tr.Change(func() { tr.nodes = nodes })
-	route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{tr.node("gateway").home.Address()}}
-	tr.fleet.mustChange(&fsm.Network{Change: network.Change{
-		Set: network.NetworkGatewayRoutes, To: network.Network{ID: tr.fleet.network(0), GatewayRoutes: []network.GatewayRoute{route}},
-	}})
+	if gateway := tr.gateway(); gateway != nil {
+		route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{gateway.home.Address()}}
+		tr.fleet.mustChange(&fsm.Network{Change: network.Change{
+			Set: network.NetworkGatewayRoutes, To: network.Network{ID: tr.fleet.network(0), GatewayRoutes: []network.GatewayRoute{route}},
+		}})
+	}
 }
 
-func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity) *node {
+// gateway returns nil if there is none.
+func (tr *trial) gateway() *node {
+	if i := slices.IndexFunc(tr.nodes, func(n *node) bool { return n.Gateway }); i >= 0 {
+		return tr.nodes[i]
+	}
+	return nil
+}
+
+func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity, earlier []*node) *node {
+	const usualSockets = 3
 	n := &node{}
-	tr.Change(func() { n.Device = tr.AddDevice(plan, "model") })
+	tr.Change(func() { n.Device = tr.AddDevice(plan, cmp.Or(plan.Client, trialFamily)) })
 	stored, _ := tr.fleet.leader().Cluster.View().State().Networks.Device(tr.fleet.network(0), id.Address)
 	n.ip = stored.Addresses[0]
 	o := homes.HomeOptions{
 		Client: client.Options{
 			Identity: id, Networks: []uint64{uint64(tr.fleet.network(0))}, Private: true, Announces: true, Subscribes: true,
+			LowBandwidth: plan.LowBandwidth,
 		},
-		Router: tr.fleet.homes.Linux(plan.NAT),
+		Router: tr.fleet.homes.Linux(plan.NAT), PushesLocal: true,
 		Deliver: func(c *client.Client, e *client.Env, from vl1.Address, _ uint8, packet []byte) {
 			tr.deliver(n, c, e, from, packet)
 		},
 	}
 	for family, place := range []*labnet.Place{plan.IPv4, plan.IPv6} {
 		if place != nil {
-			o.Client.Sockets[family] = 2
+			o.Client.Sockets[family] = cmp.Or(plan.Sockets, usualSockets)
 		}
 	}
 	if plan.Relay != "" {
-		o.Relay, o.Client.TCP = netip.AddrPortFrom(machines{tr}.server(plan.Relay).host.v4, relayPort), client.TCPFallback
+		relay := machines{tr}.server(plan.Relay)
+		o.Relay, o.RelayBacksOff, o.Client.TCP = netip.AddrPortFrom(relay.host.v4, relayPort), relay.HasOldLinux, client.TCPFallback
 	}
 	if plan.OnlyTCP {
 		o.Client.TCP = client.OnlyTCP
 	}
 	places := [2]labnet.Place{*cmp.Or(plan.IPv4, plan.IPv6), *cmp.Or(plan.IPv6, plan.IPv4)}
-	n.home = tr.addHome(plan.Name, site{machine: &n.Machine, places: places}, o)
+	at := &site{machine: &n.Machine, places: places, node: n}
+	if plan.LAN != "" {
+		o.Leaves = func(from netip.AddrPort) { tr.notePort(at, from) }
+		if i := slices.IndexFunc(earlier, func(other *node) bool { return other.LAN == plan.LAN }); i >= 0 {
+			o.Beside = earlier[i].home
+		}
+	}
+	n.home = tr.addHome(plan.Name, n.Version, at, o)
 	if !plan.User {
 		tr.printf("device %-9s %v at %v", plan.Name, id.Address, n.home.PublicIPv4())
 	}
@@ -129,7 +148,7 @@ func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity) *node {
 // startNodes starts the clients within one background tick, and their probes.
 func (tr *trial) startNodes() {
 	const tick = 5 * time.Second
-	random := rand.New(rand.NewPCG(tr.scenario.Seed, 6))
+	random := rand.New(rand.NewPCG(tr.plan.Seed, 6))
 	for _, n := range tr.nodes {
 		if err := n.home.Start(time.Duration(random.Int64N(int64(tick)))); err != nil {
 			tr.fleet.Fatal(err)
@@ -153,9 +172,23 @@ func (tr *trial) startNodes() {
 					tr.ask(p)
 				}
 			}
-			tr.story.observe()
+			tr.multicast(tick)
+			tr.trace.observe()
 		}
 	})
+}
+
+// multicast lets the nodes whose turn it is send to all others.
+func (tr *trial) multicast(tick int) {
+	const ticks = int(multicastEvery / faults.PingEvery)
+	const first = int(10 * time.Second / faults.PingEvery) // all clients have subscribed by then
+	allHosts := [6]byte{0x01, 0x00, 0x5e, 0, 0, 1}
+	for i, n := range tr.nodes {
+		if n.Multicasts && tick >= first && (tick-first)%ticks == i%ticks {
+			packet := homes.UDP(netip.AddrPortFrom(n.ip, 5353), netip.MustParseAddrPort("224.0.0.1:5353"), nil)
+			n.home.Do(func(c *client.Client, e *client.Env) { c.SendMulticast(e, allHosts, etherTypeIPv4, packet) })
+		}
+	}
 }
 
 // ask sends the question of a probe.
@@ -184,7 +217,7 @@ func (tr *trial) owner(ip netip.Addr) vl1.Address {
 		return tr.nodes[i].home.Address()
 	}
 	if isNextHop := ip != trialDNS; isNextHop { // of the route through the only gateway
-		return tr.node("gateway").home.Address()
+		return tr.gateway().home.Address()
 	}
 	return tr.fleet.root().Address
 }
@@ -219,14 +252,10 @@ func answersWith(message []byte, ip netip.Addr) bool {
 }
 
 // noteRelay notes through which member a node sends to another. The caller holds the lock.
-func (tr *trial) noteRelay(from netip.Addr, to *server, datagram []byte) {
-	number, isHome := homes.Number(from)
-	if !isHome || number >= len(tr.nodes) {
-		return
-	}
+func (tr *trial) noteRelay(sender *node, to *server, from netip.Addr, datagram []byte) {
 	p, err := vl1.ParsePacket(datagram)
 	if err == nil && slices.ContainsFunc(tr.nodes, func(n *node) bool { return n.home.Address() == p.Dest() }) {
-		tr.nodes[number].Via, tr.nodes[number].ViaIPv6 = to.Member, from.Is6()
+		sender.Via, sender.ViaIPv6 = to.Member, from.Is6()
 	}
 }
 

@@ -171,3 +171,10 @@ const (
 	identityOfDevices = 20
 	identityOfClients = 200
 )
+
+func (w *world) must(err error) {
+	w.Helper()
+	if err != nil {
+		w.Fatal(err)
+	}
+}

@@ -251,7 +251,7 @@ func (o *options) lacks(n faults.Need) string {
 		return "two clusters"
 	case n&(faults.NeedsWholeClients|faults.NeedsIsland) != 0 && len(o.clients) == 0:
 		return "real clients"
-	case n&faults.NeedsOffice != 0:
+	case n&faults.NeedsGateway != 0:
 		return "a gateway with many users, which only make replay has"
 	}
 	return ""

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/lab/judge"
-
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 )
 
 // returnWithin is the goal for the time in which devices come back to a member that has returned.
@@ -24,13 +24,11 @@ func (l *lab) killBusiest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	damage, repair := l.Killing(m.Name, m.Member)
-	damage.Hold = 10 * time.Second
-	if err := l.nextStep(ctx, "kill", damage); err != nil {
+	if err := l.playNext(ctx, "kill", story.Say("kill", m.Name), story.Say("watch for 10s")); err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := l.nextStep(ctx, "kill, repair", repair); err != nil {
+	if err := l.playNext(ctx, "kill, repair", story.Say("start", m.Name)); err != nil {
 		return err
 	}
 	if !l.short {
@@ -88,19 +86,12 @@ func (l *lab) judgeReturn(ctx context.Context, began time.Time, farBefore int) e
 func (l *lab) cutOffContinent(ctx context.Context) error {
 	placed := l.placement(ctx)
 	farBefore, _ := l.farAway(placed)
-	machines := names(l.members...)
-	for _, d := range l.devices {
-		machines = append(machines, d.Name)
-	}
-	outside := slices.DeleteFunc(machines, func(name string) bool { return slices.Contains(asiaAndAustralia, name) })
-	damage, repair := l.Cutting("Asia and Australia", asiaAndAustralia, outside)
-	damage.Hold = l.length(time.Minute, 20*time.Second)
-	damage.Timed = true
-	if err := l.nextStep(ctx, "continent", damage); err != nil {
+	hold := story.Say("continue after", l.length(time.Minute, 20*time.Second))
+	if err := l.playNext(ctx, "continent", story.Say("cut", asiaAndAustralia, "from rest"), hold); err != nil {
 		return err
 	}
 	began := time.Now()
-	if err := l.nextStep(ctx, "continent, repair", repair); err != nil {
+	if err := l.playNext(ctx, "continent, repair", story.Say("heal")); err != nil {
 		return err
 	}
 	if !l.short {

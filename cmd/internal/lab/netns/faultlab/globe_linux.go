@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/lab/judge"
-
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/judge"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 )
 
 // part is one measurement on the globe.
@@ -142,4 +142,9 @@ func writeFindings(w io.Writer, results []result) {
 			judge.WriteFindings(w, r.Findings)
 		}
 	}
+}
+
+// playNext runs some statements as the next step.
+func (l *lab) playNext(ctx context.Context, name string, lines ...story.Line) error {
+	return l.Play(ctx, len(l.Steps)+1, name, lines...)
 }

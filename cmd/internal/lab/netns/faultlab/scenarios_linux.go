@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 )
 
 // calmDevice is what a device did while nothing was broken.
@@ -28,7 +28,7 @@ func (l *lab) stayCalm(ctx context.Context) error {
 		}
 	})
 	began := time.Now()
-	err := l.Step(ctx, 1, "calm", faults.Action{What: l.calm.String(), Do: func() error { return nil }, Hold: l.calm, Timed: true})
+	err := l.Play(ctx, 1, "calm", story.Say("continue after", l.calm))
 	l.Lock()
 	defer l.Unlock()
 	for _, d := range l.devices {
@@ -87,14 +87,14 @@ func (l *lab) restartBesideGuest(ctx context.Context) error {
 	guest := l.Guest()
 	for number := 1; number <= l.restarts; number++ {
 		if number%restartsPerShutOut == 1 {
-			if err := l.Step(ctx, number, "shut-out, repair", l.SettingAccess(ctx, guest, false)); err != nil {
+			if err := l.Play(ctx, number, "shut-out, repair", story.Say("repair")); err != nil {
 				return err
 			}
-			if err := l.Step(ctx, number, "shut-out", l.SettingAccess(ctx, guest, true)); err != nil {
+			if err := l.Play(ctx, number, "shut-out", story.Say("block", guest.Name)); err != nil {
 				return err
 			}
 		}
-		if err := l.Step(ctx, number, "restart-beside-shut-out", l.Restarting(l.Device(guest.Pings))); err != nil {
+		if err := l.Play(ctx, number, "restart-beside-shut-out", story.Say("restart", guest.Pings)); err != nil {
 			return err
 		}
 	}

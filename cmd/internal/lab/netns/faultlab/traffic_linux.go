@@ -54,6 +54,7 @@ func (l *lab) pass(p *internet.Packet) bool {
 	l.observe(p)
 	queued, arrives := l.Pass(&faults.Packet{
 		From: l.machine(p.From.Name), To: l.machine(p.To.Name), Source: p.Source, Destination: p.Destination, UDP: p.UDP,
+		Payload: p.Payload,
 	})
 	p.Delay += queued
 	if l.onGlobe() {

@@ -8,10 +8,11 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
+	"github.com/rootd/rootd/cmd/internal/lab/story"
 )
 
-// endure runs the actions that next returns until it has no more, and then clears the weather. The clusters must not react to any of it.
-func (l *lab) endure(ctx context.Context, next func() (a faults.Action, more bool)) error {
+// endure runs the steps that next returns until it has no more, and then clears the weather. The clusters must not react to any of it.
+func (l *lab) endure(ctx context.Context, next func() (weather []story.Line, more bool)) error {
 	first, err := l.countReactions(ctx)
 	if err != nil {
 		return err
@@ -19,12 +20,12 @@ func (l *lab) endure(ctx context.Context, next func() (a faults.Action, more boo
 	last := first
 	defer func() { l.judgeCalm(last.since(first)) }() // also for a run that is interrupted
 	for more := true; more; {
-		var a faults.Action
-		a, more = next()
+		var weather []story.Line
+		weather, more = next()
 		if !more {
-			a = l.SetWeather(faults.Noticed)
+			weather = []story.Line{story.Say("watch for", faults.Noticed)}
 		}
-		if err := l.nextStep(ctx, l.part, a); err != nil {
+		if err := l.playNext(ctx, l.part, append([]story.Line{story.Say("repair")}, weather...)...); err != nil {
 			return err
 		}
 		now, err := l.countReactions(ctx)
@@ -49,12 +50,12 @@ func (l *lab) judgeCalm(r reactions) {
 
 // endureOne holds one impairment for two minutes.
 func (l *lab) endureOne(ctx context.Context, i faults.Impairment) error {
-	l.note("weather", i.String())
+	l.note("weather", i.Line().String())
 	done := false
-	return l.endure(ctx, func() (faults.Action, bool) {
+	return l.endure(ctx, func() ([]story.Line, bool) {
 		more := !done
 		done = true
-		return l.SetWeather(l.length(2*time.Minute, 30*time.Second), i), more
+		return faults.WeatherLines(l.length(2*time.Minute, 30*time.Second), i), more
 	})
 }
 
@@ -98,9 +99,9 @@ func (l *lab) randomWeather(ctx context.Context) error {
 	began := time.Now()
 	length := l.length(l.weatherFor, 2*time.Minute)
 	defer func() { l.note("length", time.Since(began).Round(time.Second).String()) }()
-	return l.endure(ctx, func() (faults.Action, bool) {
+	return l.endure(ctx, func() ([]story.Line, bool) {
 		weather := l.RandomWeather()
 		left := (length - time.Since(began)).Round(time.Second)
-		return l.SetWeather(min(l.Between(20, 90), left), weather...), left > 0
+		return faults.WeatherLines(min(l.Between(20, 90), left), weather...), left > 0
 	})
 }

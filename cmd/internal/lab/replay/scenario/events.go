@@ -40,8 +40,8 @@ func (s *Scenario) checkEvents() error {
 		return errors.New("-half-cores needs -events")
 	case s.Crowd == 0:
 		return errors.New("-events needs a -crowd")
-	case s.Faults != "" || s.Count != 0 || len(s.Keep) > 0 || s.Device != "" || s.Users != Default().Users:
-		return errors.New("-events excludes -faults, -count, -keep, -users and -device")
+	case s.Faults != "" || s.Count != 0 || len(s.Keep) > 0 || s.Device != "" || s.Users != Default().Users || s.Desks != Default().Desks:
+		return errors.New("-events excludes -faults, -count, -keep, -users, -desks and -device")
 	}
 	chosen := s.ChosenEvents()
 	for i, name := range chosen {

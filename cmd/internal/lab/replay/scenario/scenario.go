@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
+	"github.com/rootd/rootd/cmd/internal/lab/homes"
 )
 
 // Scenario determines a run, together with the commit.
@@ -20,6 +21,7 @@ type Scenario struct {
 	Wait   time.Duration // the longest wait for devices after a fault
 
 	Users      int     // of the gateway
+	Desks      int     // in the office
 	Crowd      int     // idle devices besides those with probes
 	InNetworks float64 // the share of the crowd
 	Cores      float64 // of each member
@@ -27,12 +29,15 @@ type Scenario struct {
 	Events    string // that happen to six and six members and the crowd, in place of the faults; see [Scenario.ChosenEvents]
 	HalfCores bool   // before the events, the members are left with half of the cores that they need
 
-	Device string // the name or address of the device whose story is told. It does not change the run
+	Story string // the text of a story, which has its own machines and faults; "": the seed chooses the faults
+
+	Without []string // the reasons for which the members send no resets
+	Device  string   // the name or address of the device that is traced. It does not change the run
 }
 
 // Default returns the scenario of seed 1 without further options.
 func Default() Scenario {
-	return Scenario{Seed: 1, Wait: 30 * time.Second, Users: 24, InNetworks: 0.2, Cores: 4}
+	return Scenario{Seed: 1, Wait: 30 * time.Second, Users: 24, Desks: 4, InNetworks: 0.2, Cores: 4}
 }
 
 // The limits of a scenario.
@@ -45,6 +50,17 @@ const (
 
 // Check returns an error for a scenario that cannot run.
 func (s *Scenario) Check() error {
+	if err := s.checkSizes(); err != nil {
+		return err
+	}
+	if s.Events != "" || s.HalfCores {
+		return s.checkEvents()
+	}
+	_, err := s.History()
+	return err
+}
+
+func (s *Scenario) checkSizes() error {
 	switch {
 	case s.Count < 0 || s.Count > mostFaults:
 		return fmt.Errorf("-count must be at most %d, and not negative", mostFaults)
@@ -52,6 +68,8 @@ func (s *Scenario) Check() error {
 		return errors.New("-wait must be at least 12s, to show an outage of more than 10 s")
 	case s.Users < 0 || s.Users > mostUsers:
 		return fmt.Errorf("-users must be from 0 to %d", mostUsers)
+	case s.Desks < 0 || s.Desks >= homes.MostInALAN:
+		return fmt.Errorf("-desks must be from 0 to %d", homes.MostInALAN-1)
 	case s.Crowd < 0 || s.Crowd > mostCrowd:
 		return fmt.Errorf("-crowd must be from 0 to %d", mostCrowd)
 	case !(s.InNetworks >= 0 && s.InNetworks <= 1):
@@ -59,11 +77,7 @@ func (s *Scenario) Check() error {
 	case !(s.Cores > 0 && s.Cores <= mostCores):
 		return fmt.Errorf("-cores must be above 0, and at most %d", mostCores)
 	}
-	if s.Events != "" || s.HalfCores {
-		return s.checkEvents()
-	}
-	_, err := s.History()
-	return err
+	return nil
 }
 
 // Deck returns the kinds of faults that the scenario deals.
@@ -106,7 +120,7 @@ func (s *Scenario) Dealing(kinds []string) (Scenario, error) {
 
 func lacks(n faults.Need) string {
 	if n&faults.NeedsIsland != 0 {
-		return "an upstream, which only make long NAME=lab has"
+		return "an upstream, which only the lab and its story have"
 	}
 	return ""
 }

@@ -1,7 +1,0 @@
-//go:build replay
-
-package world
-
-import "github.com/rootd/rootd/packetpath"
-
-func init() { scalePace = packetpath.ScalePace }
