@@ -29,7 +29,7 @@ func CheckTable(t TB, page, source string, rows [][]string) {
 	switch {
 	case !hasMarker:
 		t.Fatalf("docs/%s lacks the line %s", page, marker)
-	case table == want:
+	case table == want: // it is up to date
 	case os.Getenv("UPDATE_DOCS") == "":
 		t.Fatalf("docs/%s is out of date: run this test with UPDATE_DOCS=1\n%s", page, cmp.Diff(table, want))
 	default:

@@ -33,7 +33,8 @@ func newPrivateBench(t *testing.T, family string, lowBandwidth bool) *privateBen
 	if err != nil {
 		t.Fatal(err)
 	}
-	if b.key, err = b.root.Agree(&id.Key); err != nil {
+	b.key, err = b.root.Agree(&id.Key)
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := b.c.Meet(&b.e, b.root.Identity, b.eps[0]); err != nil {
