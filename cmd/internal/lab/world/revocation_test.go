@@ -81,7 +81,8 @@ func TestBlockedDeviceThatWakesIsOutSoon(t *testing.T) {
 		all := l.joinAt(l.hosts[0], l.hosts[1])
 		stays, sleeper := all[0], all[1]
 		sleeper.unplugged.Store(true)
-		block := append(l.addAbsent(3000), sleeper.authorized(false))
+		// At the end of the list, the sleeper would get a log entry of its own, and be no part of the bulk work.
+		block := append(network.DeviceChanges{sleeper.authorized(false)}, l.addAbsent(3000)...)
 		time.Sleep(15 * time.Minute)
 		l.changeAt(l.hosts[0], block...)
 		time.Sleep(5 * time.Second)
