@@ -54,7 +54,8 @@ func Limits() []Limit {
 		},
 		{
 			Name: "ipv6-breaks-after-new-address", Situation: "IPv6 breaks at a device within 5 s after its IPv4 address has changed",
-			Effect:  "the client sends only over the dead IPv6 path, and nothing passes its new NAT. It turns to IPv4 after 19 s, or only with its next HELLO if that path has been silent for longer",
+			Effect: "the client sends only over the dead IPv6 path, and nothing passes its new NAT. It turns to IPv4 after 19 s, " +
+				"or only with its next HELLO if that path has been silent for longer",
 			applies: func(o *outage) bool { return o.whileUnseenWithoutIPv6() > 0 }, measure: (*outage).whileUnseenWithoutIPv6,
 		},
 		{
@@ -122,7 +123,7 @@ func Limits() []Limit {
 		},
 		{
 			Name: "queue-at-leader", Situation: "a queue of more than half a second delays all packets of the leader",
-			Effect: "another member takes over the leadership",
+			Effect: "it steps down. It may win the next elections, too, so the cluster may have no steady leader while the queue lasts",
 		},
 	}
 }

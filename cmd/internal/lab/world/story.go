@@ -31,6 +31,7 @@ type observedStep struct {
 	expectations []scenario.Expectation
 	began        time.Time
 	leaders      []*faults.Member // of each cluster
+	terms        []uint64         // of each cluster
 	rootPackets  []int            // of each node
 	result       *judge.Step
 }
@@ -39,7 +40,7 @@ type observedStep struct {
 func (tr *trial) observeStep(expectations []scenario.Expectation) *observedStep {
 	o := &observedStep{tr: tr, expectations: expectations, began: time.Now()}
 	for _, w := range tr.fleet.clusters() {
-		o.leaders = append(o.leaders, machines{tr}.Leader(w.name))
+		o.leaders, o.terms = append(o.leaders, machines{tr}.Leader(w.name)), append(o.terms, w.highestTerm())
 	}
 	tr.Lock()
 	defer tr.Unlock()
@@ -81,6 +82,9 @@ func (o *observedStep) check(e scenario.Expectation) error {
 		return o.checkProblem(args.Word(0))
 	case scenario.NewLeader, scenario.LeaderStays:
 		return o.checkLeader(args.Word(0), e.Form == scenario.LeaderStays)
+	case scenario.Election:
+		w := machines{o.tr}.cluster(args.Word(0))
+		return unless(w.highestTerm() > o.terms[w.number], "the term is still %d", o.terms[w.number])
 	case scenario.FewerPackets:
 		return o.forNodes(args[0], func(n *node) error { return o.checkPackets(n, args.Word(1)) })
 	}
@@ -184,6 +188,15 @@ func (o *observedStep) checkLeader(cluster string, wantSame bool) error {
 		return errors.New("it has none")
 	}
 	return unless((now == before) == wantSame, "%s leads", now.Name)
+}
+
+func (w *world) highestTerm() (term uint64) {
+	for _, h := range w.hosts {
+		if l := h.running(); l != nil {
+			term = max(term, l.Cluster.Replica.Stats().Term)
+		}
+	}
+	return term
 }
 
 func (o *observedStep) checkPackets(n *node, under string) error {

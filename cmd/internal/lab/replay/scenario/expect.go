@@ -28,6 +28,7 @@ const (
 	HasProblem   story.Form = "expect problem CODE"
 	NewLeader    story.Form = "expect new leader of CLUSTER"
 	LeaderStays  story.Form = "expect same leader of CLUSTER"
+	Election     story.Form = "expect election in CLUSTER"
 	FewerPackets story.Form = "expect DEVICES under NUMBER packets a minute"
 )
 
@@ -45,6 +46,7 @@ func Expectations() []faults.Statement {
 		{Form: HasProblem, About: "a server lists this [problem](../problems.md)"},
 		{Form: NewLeader, About: "another server leads than before the step"},
 		{Form: LeaderStays, About: "the same one leads"},
+		{Form: Election, About: "a new term has begun, whoever leads now"},
 		{Form: FewerPackets, About: "each device sends and gets fewer packets, from and to all roots together"},
 	}
 }
