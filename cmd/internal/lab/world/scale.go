@@ -67,7 +67,7 @@ func (r *scaleRun) setCores(count float64) {
 func (r *scaleRun) allHosts() []*host { return slices.Concat(r.hosts, r.bob.hosts) }
 
 func (r *scaleRun) startMembers() {
-	for _, w := range r.clusters() {
+	for _, w := range []*world{r.world, r.bob} {
 		w.initial, w.hidesLogs = w.name[:1], true
 	}
 	r.settleIn(r.cities.Of(faults.Alice), r.cities.Of(faults.Bob))
