@@ -90,7 +90,7 @@ func textOf(v reflect.Value) string {
 }
 
 func (f *Fields) addStruct(place string, v reflect.Value) {
-	if address, isText := v.Interface().(encoding.TextMarshaler); isText && v.Type().PkgPath() == "net/netip" {
+	if address, isText := reflect.TypeAssert[encoding.TextMarshaler](v); isText && v.Type().PkgPath() == "net/netip" {
 		if text, _ := address.MarshalText(); len(text) > 0 { // it never fails
 			f.Values[place] = string(text)
 		}

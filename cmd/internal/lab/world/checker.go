@@ -353,10 +353,11 @@ func (w *world) summary() string {
 }
 
 // observe starts IPv4 and IPv6 devices at all members, a log writer and a watcher. They run until the world ends.
-func (w *world) observe(talk, write time.Duration) (all []*device) {
+func (w *world) observe(talk, write time.Duration) {
 	w.Helper()
 	ctx, cancel := context.WithCancel(w.Context())
 	w.closers = append(w.closers, cancel)
+	var all []*device
 	for _, h := range w.hosts {
 		for _, v6 := range []bool{false, true, false} {
 			all = append(all, w.device(h, v6))
@@ -366,5 +367,4 @@ func (w *world) observe(talk, write time.Duration) (all []*device) {
 	w.talk(ctx, all, talk)
 	w.ending.Go(func() { w.watch(ctx) })
 	w.ending.Go(func() { w.write(ctx, write) })
-	return all
 }

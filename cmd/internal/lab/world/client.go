@@ -43,14 +43,16 @@ func (p push) String() string {
 }
 
 // simClient starts a client of a version family in a city, with two IPv4 sockets.
-func (f *twoRoots) simClient(family string, city int, nat bool) *simClient {
+func (f *twoRoots) simClient(family string, city int, nat bool) {
 	f.Helper()
 	n := len(f.clients)
 	addr := netip.AddrFrom4([4]byte{10, 2, byte(n >> 8), byte(n)})
-	return f.startClient(family, identities(f, identityOfClients+n, 1)[0], addr, f.place(city, false, addr), nat)
+	f.startClient(family, identities(f, identityOfClients+n, 1)[0], addr, f.place(city, false, addr), nat)
 }
 
 // startClient starts a client at an address that already has its place.
+//
+//nolint:unparam // tests use the result
 func (f *twoRoots) startClient(family string, id *vl1.SecretIdentity, addr netip.Addr, at place, nat bool) *simClient {
 	f.Helper()
 	fam, err := client.FamilyByName(family)

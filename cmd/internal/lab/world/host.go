@@ -299,7 +299,7 @@ func (h *host) kill() {
 	h.w.tcp.Reset(h.v4)
 	l.cancel()
 	h.w.ending.Go(func() { // the member runs a moment longer, on files that are then deleted
-		<-l.done
+		<-l.done //nolint:errcheck // how a killed member ends is of no interest
 		_ = os.RemoveAll(old)
 	})
 }
