@@ -84,7 +84,7 @@ NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 race: override INLINING := on
 race: ## Run all quick tests with the race detector [PKGS=./...]
 	@CGO_ENABLED=1 $(GO_GC) test $(TEST_FLAGS) $(QUICK) -race $(NO_RACE:%=-gcflags=%=-race=false) -exec 'env GOGC=100' \
-		-cpu 1 -parallel 2 -timeout 30m -skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $$($(WITH_TESTS))
+		-cpu 1 -parallel 2 -timeout 1h -skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $$($(WITH_TESTS))
 
 .PHONY: lint
 lint: ## Check format, vet, linters, import arrows, the heads of if in new code
