@@ -20,7 +20,9 @@ func (tr *trial) tellStory() {
 	for i, step := range tr.plan.Steps {
 		a, err := tr.Prepare(tr.ctx, step.Lines...)
 		tr.fleet.must(err)
-		a.Expect = tr.observeStep(step.Expectations).unmet
+		if len(step.Expectations) > 0 { // a look at the members changes the run, and the story of a seed must repeat it
+			a.Expect = tr.observeStep(step.Expectations).unmet
+		}
 		tr.fleet.must(tr.Step(tr.ctx, i+1, "step", a))
 	}
 }
@@ -36,7 +38,6 @@ type observedStep struct {
 	result       *judge.Step
 }
 
-// observeStep must not change the run, like a [trace]. Otherwise the story of a seed would not repeat it.
 func (tr *trial) observeStep(expectations []scenario.Expectation) *observedStep {
 	o := &observedStep{tr: tr, expectations: expectations, began: time.Now()}
 	for _, w := range tr.fleet.clusters() {
