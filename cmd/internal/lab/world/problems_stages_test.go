@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"maps"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -208,7 +207,7 @@ func memberStages() map[*problem.Kind]stage {
 			notADirectory := l.writeFile(filepath.Join(l.memory(), "file"), nil)
 			l.hosts[0].restartWith(func(m *incarnation) { m.cfg.Join.ReturnFile = filepath.Join(notADirectory, "return") })
 		}),
-		problem.ClusterPortClosed: glimpsed(3, (*lan).closeClusterPort),
+		problem.ClusterPortClosed: untested("a world cuts TCP by the direction of packets, not of connections"),
 		problem.MembersNotFound: glimpsed(2, func(l *lan) {
 			l.hosts[0].kill()
 			l.hosts[1].kill()
@@ -627,28 +626,6 @@ func (l *lan) startCopyOf(h *host) {
 	twin.start()
 	l.closers = append(l.closers, twin.stop)
 }
-
-// closeClusterPort restarts a follower behind a firewall that lets it call the others, but admits no call.
-func (l *lan) closeClusterPort() {
-	h := l.follower()
-	h.stop()
-	l.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to.String() == h.address() })
-	h.prepare = func(m *incarnation) {
-		m.simulation.Platform.ListenTCP = func(context.Context, string) (net.Listener, error) {
-			elsewhere, err := m.sharedTCP(1)
-			return unreachedListener{elsewhere, net.TCPAddrFromAddrPort(m.cfg.Cluster.Listen)}, err
-		}
-	}
-	h.start()
-}
-
-// unreachedListener claims an address whose connections do not arrive at it.
-type unreachedListener struct {
-	net.Listener
-	claimed net.Addr
-}
-
-func (l unreachedListener) Addr() net.Addr { return l.claimed }
 
 // detectFence needs distance, because a member is fenced only until it has a new epoch.
 func detectFence(t *testing.T, kind *problem.Kind) {
