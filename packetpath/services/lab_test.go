@@ -87,7 +87,7 @@ func newCluster(t testing.TB, members int, change func(*network.Network), option
 // issuer is a fake controller that issues only a certificate of membership.
 type issuer struct {
 	self     *vl1.SecretIdentity
-	androids []vl1.Address
+	androids func() []vl1.Address // may be nil
 }
 
 func (i issuer) Credentials(n *network.Network, _ []netip.Addr) (*vl2.Credentials, int64) {
@@ -95,7 +95,12 @@ func (i issuer) Credentials(n *network.Network, _ []netip.Addr) (*vl2.Credential
 	return &vl2.Credentials{Membership: vl2.AppendMembership(nil, &c, i.self)}, c.Issued
 }
 
-func (i issuer) Androids(vl2.NetworkID) []vl1.Address { return i.androids }
+func (i issuer) Androids(vl2.NetworkID) []vl1.Address {
+	if i.androids == nil {
+		return nil
+	}
+	return i.androids()
+}
 
 func (l *lab) start(m *member, options func(*services.Options)) {
 	l.Helper()

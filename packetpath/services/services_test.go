@@ -162,8 +162,16 @@ func TestGuards(t *testing.T) {
 func TestAndroid(t *testing.T) {
 	t.Parallel()
 	root, android := devicetest.Identity(t, 0), devicetest.Identity(t, 1)
-	l := newLab(t, nil, func(o *services.Options) { o.Controller = issuer{root, []vl1.Address{android.Address}} })
+	var isOnline atomic.Bool // a controller names only devices that have asked it. An earlier announcement would be lost
+	androids := func() []vl1.Address {
+		if !isOnline.Load() {
+			return nil
+		}
+		return []vl1.Address{android.Address}
+	}
+	l := newLab(t, nil, func(o *services.Options) { o.Controller = issuer{root, androids} })
 	m := l.machine(1, nil)
+	isOnline.Store(true)
 	f, err := vl1.DecodeFrame(m.expect(vl1.VerbFrame))
 	want := append(l.id.MAC(l.Self.Address), serviceIP.AsSlice()...)
 	if err != nil || f.EtherType != 0x0806 || !bytes.Equal(f.Payload[8:18], want) || !bytes.Equal(f.Payload[24:28], m.ip.AsSlice()) {
