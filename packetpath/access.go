@@ -1,13 +1,15 @@
 package packetpath
 
 import (
-	"encoding/binary"
 	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -52,72 +54,18 @@ func (r *Root) isMoon(a vl1.Address) bool {
 	return false
 }
 
-// verdicts caches the access decisions of one worker. With many devices, a lookup in the view takes a microsecond.
-type verdicts struct {
-	of    fsm.AccessVersion
-	round uint64          // only slots with this round are valid; never 0
-	slots [1 << 12]uint64 // address (40 bits), round (22), guest (1), refused (1)
-}
-
-const (
-	isRefused   = 1 << 0
-	isGuest     = 1 << 1
-	verdictBits = 2
-	maxRound    = 1 << (24 - verdictBits)
-)
-
-// loadAccess reads the access rules and the guest limit for this batch.
-func (w *worker) loadAccess() {
-	s := w.root.view.State()
-	w.guard, w.guestRate = nil, float64(s.Settings.GuestRelayRate)*1024
-	if !s.Restricts() && w.guestRate == 0 {
-		return
-	}
-	w.guard = s
-	if w.known == nil {
-		w.known = &verdicts{}
-	}
-	if now := s.AccessVersion(); w.known.round == 0 || w.known.of != now {
-		if w.known.round++; w.known.round == maxRound {
-			*w.known = verdicts{round: 1}
-		}
-		w.known.of = now
-	}
-}
-
-// refuses reports whether a device may not use the root. On an open root this costs one branch.
-func (w *worker) refuses(a vl1.Address) bool { return w.guard != nil && w.verdict(a)&isRefused != 0 }
-
 // relayRate returns how many bytes per second the root relays to a device; 0: no limit.
 func (w *worker) relayRate(to vl1.Address) float64 {
-	rate := w.root.limits.RelayTo
-	if w.guestRate == 0 || rate != 0 && rate < w.guestRate || w.verdict(to)&isGuest == 0 {
+	rate := w.Limits.RelayTo
+	if w.GuestRate == 0 || rate != 0 && rate < w.GuestRate || w.Verdict(to)&core.IsGuest == 0 {
 		return rate
 	}
-	return w.guestRate
-}
-
-// verdict returns the cached verdict on a device. Call it only while w.guard is set.
-func (w *worker) verdict(a vl1.Address) uint64 {
-	slot, word := &w.known.slots[hashAddress(a)>>52], uint64(a)<<24|w.known.round<<verdictBits
-	if *slot>>verdictBits != word>>verdictBits {
-		what := uint64(0)
-		switch {
-		case w.guard.Refuses(a):
-			what = isRefused
-		case w.guard.Guest(a):
-			what = isGuest
-		}
-		if *slot = word; what != 0 && !w.root.isMoon(a) {
-			*slot |= what
-		}
-	}
-	return *slot
+	return w.GuestRate
 }
 
 // blocksRelay reports whether a packet to another device must not be relayed, because its sender or its receiver is refused.
-func (w *worker) blocksRelay(b []byte, hopByte int, from origin) bool {
-	if !w.guard.Restricts() {
+func (w *worker) blocksRelay(b []byte, hopByte int, from session.Origin) bool {
+	if !w.Guard.Restricts() {
 		return false
 	}
 	a := &w.root.access
@@ -126,28 +74,28 @@ func (w *worker) blocksRelay(b []byte, hopByte int, from origin) bool {
 	case hopByte == headHops:
 		source = vl1.Packet(b).Source()
 		if b[hopByte]&7 == 0 {
-			a.senders.note(from.addr, source)
+			a.senders.note(from.Addr, source)
 		}
 	case b[hopByte]&7 == 0:
-		source = a.senders.of(from.addr)
+		source = a.senders.of(from.Addr)
 	}
-	refused := source != 0 && w.refuses(source)
+	refused := source != 0 && w.Refuses(source)
 	if refused {
-		if s := w.root.sessions.get(source); s != nil {
+		if s := w.Sessions.Get(source); s != nil {
 			w.refuse(s)
 		}
 	}
-	if !refused && !w.refuses(to) {
+	if !refused && !w.Refuses(to) {
 		return false
 	}
-	w.inc(AccessRefused)
+	w.Inc(AccessRefused)
 	return true
 }
 
 // refuse remembers a refused device, so that it is counted, and reported to the log as soon as it is allowed.
-func (w *worker) refuse(s *session) {
+func (w *worker) refuse(s *session.Session) {
 	a := &w.root.access
-	if _, known := a.refused.Load(s); known || s.isProbe() {
+	if _, known := a.refused.Load(s); known || s.IsProbe() {
 		return
 	}
 	if _, known := a.refused.LoadOrStore(s, nil); !known {
@@ -156,77 +104,71 @@ func (w *worker) refuse(s *session) {
 	}
 }
 
-func (a *access) forget(s *session) {
+func (a *access) forget(s *session.Session) {
 	if _, known := a.refused.LoadAndDelete(s); known {
 		a.count.Add(-1)
 	}
 }
 
 // refusedVerb handles an authentic packet of a refused device.
-func (w *worker) refusedVerb(s *session, at *path, p vl1.Packet, from origin) {
+func (w *worker) refusedVerb(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
 	switch p.Verb() {
 	case vl1.VerbHello, vl1.VerbOK, vl1.VerbWhois, vl1.VerbEcho, vl1.VerbNop:
 		w.verb(s, at, p, from)
 	case vl1.VerbNetworkConfigRequest:
-		if w.mayAsk(s.id.Address) {
+		if w.mayAsk(s.ID.Address) {
 			w.verb(s, at, p, from)
 			break
 		}
 		w.refuseConfig(s, p, from, vl1.ErrorAccessDenied)
 	default:
-		w.inc(AccessRefused)
+		w.Inc(AccessRefused)
 	}
 	w.refuse(s)
-	if at != nil && !at.confirmed.Load() {
-		w.challenge(s, at)
+	if at != nil && !at.Confirmed.Load() {
+		w.Challenge(s, at)
 	}
 }
 
 // mayAsk reports whether a device may ask a controller for the configuration of a network, and counts the request if not.
 func (w *worker) mayAsk(a vl1.Address) bool {
-	if !w.refuses(a) || w.guard.MayAskController(a) {
+	if !w.Refuses(a) || w.Guard.MayAskController(a) {
 		return true
 	}
-	w.inc(AccessRefused)
+	w.Inc(AccessRefused)
 	return false
-}
-
-// dropRefused removes refused devices from what this batch reports and steers.
-func (w *worker) dropRefused() {
-	w.steering = slices.DeleteFunc(w.steering, func(p toSteer) bool { return w.refuses(p.s.id.Address) })
-	w.observations = slices.DeleteFunc(w.observations, func(o fsm.Observation) bool { return w.refuses(o.Identity.Address) })
 }
 
 // readmit reports devices to the log that were refused and are allowed now. Some clients send nothing for minutes, and other members relay
 // only to devices that are in the log.
 func (w *worker) readmit() {
-	a, state := &w.root.access, w.root.view.State()
-	if w.now-a.at < readmitEvery || a.count.Load() == 0 {
+	a, state := &w.root.access, w.View.State()
+	if w.Now-a.at < readmitEvery || a.count.Load() == 0 {
 		return
 	}
 	version := state.AccessVersion()
 	if more := a.more.Swap(false); !more && a.compared == version {
 		return
 	}
-	a.at, a.compared = w.now, version
+	a.at, a.compared = w.Now, version
 	a.refused.Range(func(k, _ any) bool {
-		s := k.(*session)
-		if w.refuses(s.id.Address) {
+		s := k.(*session.Session)
+		if w.Refuses(s.ID.Address) {
 			return true
 		}
 		a.forget(s)
-		w.placeAll(s)
+		w.handoffs.PlaceAll(s)
 		return true
 	})
 }
 
 // Relaying returns the devices to which this member relayed something in the last minute, except those that are never refused.
 func (r *Root) Relaying() (all []vl1.Address) {
-	now := r.clock()
-	for i := range sessionShards {
-		r.sessions.each(i, func(s *session) {
-			if now-s.relay.fullAt.Load()/1e6 < relaysNow && !r.isMoon(s.id.Address) {
-				all = append(all, s.id.Address)
+	now := r.shared.Clock()
+	for i := range session.Shards {
+		r.shared.Sessions.Each(i, func(s *session.Session) {
+			if s.Relay.IdleFor(now) < relaysNow && !r.isMoon(s.ID.Address) {
+				all = append(all, s.ID.Address)
 			}
 		})
 	}
@@ -240,8 +182,8 @@ type senders struct {
 }
 
 func (t *senders) slot(e netip.AddrPort) (*atomic.Uint64, uint64) {
-	key := endpointKey(e)
-	h := hashAddress(vl1.Address(hashAddress(vl1.Address(key[0]^key[1])) ^ key[2]))
+	key := limiter.EndpointKey(e)
+	h := session.HashAddress(vl1.Address(session.HashAddress(vl1.Address(key[0]^key[1])) ^ key[2]))
 	return &t.slots[h%uint64(len(t.slots))], h >> 40
 }
 
@@ -259,10 +201,4 @@ func (t *senders) of(e netip.AddrPort) vl1.Address {
 		return vl1.Address(word >> 24)
 	}
 	return 0
-}
-
-// endpointKey returns an endpoint as numbers, which are faster to hash.
-func endpointKey(e netip.AddrPort) [3]uint64 {
-	b := e.Addr().As16()
-	return [3]uint64{binary.NativeEndian.Uint64(b[:8]), binary.NativeEndian.Uint64(b[8:]), uint64(e.Port())}
 }

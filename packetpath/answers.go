@@ -2,6 +2,8 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -13,35 +15,35 @@ const (
 
 // whois sends one OK for each known identity, because clients read only the first identity of an OK. It does not answer for unknown
 // addresses; the client repeats the request.
-func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
+func (w *worker) whois(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
 	asked, err := vl1.DecodeWhois(p)
 	if err != nil {
-		w.inc(BadPacket)
+		w.Inc(BadPacket)
 		return
 	}
-	s.request.Store(p.ID())
-	l := &w.root.limits
+	s.Request.Store(p.ID())
+	l := &w.Limits
 	for i := range min(asked.Len(), maxWhois) {
 		a := asked.At(i)
-		w.inc(WhoisReceived)
-		if at != nil && w.planetRoot(a) != nil && w.handleKeepalive(s, at, a) {
+		w.Inc(WhoisReceived)
+		if at != nil && w.PlanetRoot(a) != nil && w.handleKeepalive(s, at, a) {
 			continue
 		}
-		if !s.whois.Take(w.now, 1, l.WhoisRate, l.WhoisBurst) {
-			w.inc(WhoisLimited)
-			w.limitedPeer(LimitWhois, s.id.Address)
+		if !s.Whois.Take(w.Now, 1, l.WhoisRate, l.WhoisBurst) {
+			w.Inc(WhoisLimited)
+			w.LimitedPeer(LimitWhois, s.ID.Address)
 			continue
 		}
 		id, ok := w.identity(a)
-		if u := w.root.upstream.Load(); !ok && u != nil && (*u).Forwards() && w.budget == unlimited && !w.refuses(s.id.Address) {
+		if u := w.root.upstream.Load(); !ok && u != nil && (*u).Forwards() && w.Budget == core.Unlimited && !w.Refuses(s.ID.Address) {
 			id, ok = (*u).LookUp(a)
 		}
 		if !ok {
-			w.inc(WhoisUnknown)
+			w.Inc(WhoisUnknown)
 			continue
 		}
-		if w.answer(from, s, vl1.AppendOKWhois(w.packet(s.id.Address, vl1.VerbOK), p.ID(), &id)) {
-			w.inc(WhoisAnswered)
+		if w.Answer(from, s, vl1.AppendOKWhois(w.Packet(s.ID.Address, vl1.VerbOK), p.ID(), &id)) {
+			w.Inc(WhoisAnswered)
 		}
 	}
 }
@@ -49,60 +51,60 @@ func (w *worker) whois(s *session, at *path, p vl1.Packet, from origin) {
 // identity returns the identity of an address: this root, a hosted one, any peer of the cluster, or another root of the planet.
 func (w *worker) identity(a vl1.Address) (vl1.Identity, bool) {
 	r := w.root
-	if a == r.self.Address {
-		return r.self.Identity, true
+	if a == w.Self.Address {
+		return w.Self.Identity, true
 	}
 	if h := r.hosting.Load(); h != nil && h.has(a) {
 		return h.ids[a].Identity, true
 	}
-	if s := r.sessions.get(a); s != nil {
-		return s.id, true
+	if s := w.Sessions.Get(a); s != nil {
+		return s.ID, true
 	}
 	var rec table.Record
-	if r.view.Peer(a, &rec) {
+	if w.View.Peer(a, &rec) {
 		return vl1.Identity{Address: a, Key: rec.Key}, true
 	}
-	if other := w.planetRoot(a); other != nil {
+	if other := w.PlanetRoot(a); other != nil {
 		return other.Identity, true
 	}
 	return vl1.Identity{}, false
 }
 
 // echo sends the payload back.
-func (w *worker) echo(s *session, at *path, p vl1.Packet, from origin) {
-	l := &w.root.limits
-	if w.isRoot(s.id) { // all its members share one session, so the limit for one client is too low
-		w.answerRoot(p.Payload(), from)
-	} else if !s.echoes.Take(w.now, 1, l.EchoRate, l.EchoBurst) {
-		w.inc(EchoLimited)
-		w.limitedPeer(LimitEchoes, s.id.Address)
+func (w *worker) echo(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
+	l := &w.Limits
+	if w.IsRoot(s.ID) { // all its members share one session, so the limit for one client is too low
+		w.roots.AnswerEcho(p.Payload(), from)
+	} else if !s.Echoes.Take(w.Now, 1, l.EchoRate, l.EchoBurst) {
+		w.Inc(EchoLimited)
+		w.LimitedPeer(LimitEchoes, s.ID.Address)
 		return
 	}
-	w.noteReopened(s)
+	w.NoteReopened(s)
 	w.noteEcho(s, at)
-	s.request.Store(p.ID())
+	s.Request.Store(p.ID())
 	payload := p.Payload()
 	payload = payload[:min(len(payload), maxEcho)]
-	if w.answer(from, s, vl1.AppendOKEcho(w.packet(s.id.Address, vl1.VerbOK), p.ID(), payload)) {
-		w.inc(EchoAnswered)
+	if w.Answer(from, s, vl1.AppendOKEcho(w.Packet(s.ID.Address, vl1.VerbOK), p.ID(), payload)) {
+		w.Inc(EchoAnswered)
 	}
 	w.correctAtEcho(s, at, p.ID())
 }
 
 // refuseConfig answers a request for the configuration of a network with an error. Otherwise the client would repeat the request.
-func (w *worker) refuseConfig(s *session, p vl1.Packet, from origin, code vl1.ErrorCode) {
+func (w *worker) refuseConfig(s *session.Session, p vl1.Packet, from session.Origin, code vl1.ErrorCode) {
 	request, err := vl1.DecodeNetworkConfigRequest(p)
 	if err != nil {
-		w.inc(BadPacket)
+		w.Inc(BadPacket)
 		return
 	}
-	if !s.echoes.Take(w.now, 1, w.root.limits.EchoRate, w.root.limits.EchoBurst) {
-		w.inc(EchoLimited)
-		w.limitedPeer(LimitEchoes, s.id.Address)
+	if !s.Echoes.Take(w.Now, 1, w.Limits.EchoRate, w.Limits.EchoBurst) {
+		w.Inc(EchoLimited)
+		w.LimitedPeer(LimitEchoes, s.ID.Address)
 		return
 	}
 	m := refusal(vl2.NetworkID(request.Network), p.ID(), code)
-	if w.answer(from, s, vl1.AppendError(w.packet(s.id.Address, vl1.VerbError), m)) {
-		w.inc(ConfigRefused)
+	if w.Answer(from, s, vl1.AppendError(w.Packet(s.ID.Address, vl1.VerbError), m)) {
+		w.Inc(ConfigRefused)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/packetpath/internal/session"
 )
 
 // Strangers must not keep the cluster's own devices out of a full member. An invited device is a stranger itself until it has asked for its
@@ -22,15 +22,14 @@ const (
 //
 // A stranger replaces one that is online only by a HELLO. Clients send other packets every few seconds, and would replace each other
 // thousands of times a second.
-func (w *worker) addSession(s *session, from origin, isHello bool) *session {
-	r := w.root
-	if added := r.sessions.insert(s); added != nil {
+func (w *worker) addSession(s *session.Session, from session.Origin, isHello bool) *session.Session {
+	if added := w.Sessions.Insert(s); added != nil {
 		return added
 	}
-	isOwn, victim := r.view.State().IsOwn(s.id.Address), w.strangerToEvict()
-	isOffline := victim != nil && w.now-victim.heard.Load() >= stillOnline
+	isOwn, victim := w.View.State().IsOwn(s.ID.Address), w.strangerToEvict()
+	isOffline := victim != nil && w.Now-victim.Heard.Load() >= stillOnline
 	if !isOffline {
-		w.limitedAt(LimitSessions, from)
+		w.LimitedAt(LimitSessions, from)
 	}
 	switch {
 	case victim != nil && (isOffline || isOwn || isHello):
@@ -39,22 +38,22 @@ func (w *worker) addSession(s *session, from origin, isHello bool) *session {
 		return nil
 	}
 	// Own devices may have gone beyond the limit, or another worker may have evicted the same stranger.
-	if victim != nil && int64(r.sessions.len()) >= r.sessions.limit() {
+	if victim != nil && int64(w.Sessions.Len()) >= w.Sessions.Limit() {
 		if second := w.strangerToEvict(); second != nil {
 			w.endSession(second)
 		}
 	}
-	return r.sessions.insertUpTo(s, math.MaxInt64)
+	return w.Sessions.InsertUpTo(s, math.MaxInt64)
 }
 
 // strangerToEvict returns the session of a stranger that was heard long ago compared with some others, or nil if it finds none.
-func (w *worker) strangerToEvict() (victim *session) {
-	state := w.root.view.State()
+func (w *worker) strangerToEvict() (victim *session.Session) {
+	state := w.View.State()
 	var victimRank int64
 	read, found := 0, 0
-	for s := range w.root.sessions.from(w.random.Uint64()) {
+	for s := range w.Sessions.From(w.Random.Uint64()) {
 		read++
-		if !s.isForOther() && !state.IsOwn(s.id.Address) {
+		if !s.IsForOther() && !state.IsOwn(s.ID.Address) {
 			found++
 			if rank := w.evictionRank(s); victim == nil || rank < victimRank {
 				victim, victimRank = s, rank
@@ -69,34 +68,22 @@ func (w *worker) strangerToEvict() (victim *session) {
 
 // evictionRank is lowest for the session that should go first. A peer that the log has gets a new session with its next packet. Any other
 // needs a HELLO, which may be minutes away, so it stays longer.
-func (w *worker) evictionRank(s *session) int64 {
+func (w *worker) evictionRank(s *session.Session) int64 {
 	var words table.Words
-	if w.root.view.PeerHot(s.id.Address, &words) {
-		return s.heard.Load()
+	if w.View.PeerHot(s.ID.Address, &words) {
+		return s.Heard.Load()
 	}
-	return s.heard.Load() + stillOnline
+	return s.Heard.Load() + stillOnline
 }
 
 // recordIfOwn reports a device to the log that found no room there as a stranger, and has been authorized since.
-func (w *worker) recordIfOwn(s *session) {
-	if !s.marks.has(markUnrecorded) || !w.root.view.State().IsOwn(s.id.Address) {
+func (w *worker) recordIfOwn(s *session.Session) {
+	if !s.Marks.Has(session.MarkUnrecorded) || !w.View.State().IsOwn(s.ID.Address) {
 		return
 	}
-	s.marks.set(markUnrecorded, false)
+	s.Marks.Set(session.MarkUnrecorded, false)
 	var words table.Words
-	if !w.root.view.PeerHot(s.id.Address, &words) {
-		w.placeAll(s)
+	if !w.View.PeerHot(s.ID.Address, &words) {
+		w.handoffs.PlaceAll(s)
 	}
-}
-
-// subscribe adds a multicast subscription. Own devices may use twice the room that strangers can fill. They have a limit, too, because
-// anybody can become a device of a public network.
-func (w *worker) subscribe(peer vl1.Address, g vl1.Group) bool {
-	groups := w.root.groups
-	if groups.Like(peer, g, w.now) {
-		return true
-	}
-	roomy := groups.limits
-	roomy.PerNetwork, roomy.Total = 2*roomy.PerNetwork, 2*roomy.Total
-	return w.root.view.State().IsOwn(peer) && groups.likeWithin(roomy, peer, g, w.now)
 }

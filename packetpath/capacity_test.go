@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -15,17 +16,16 @@ func fullWorker(t *testing.T, room int, own vl1.Address) *worker {
 	for a := range own {
 		access.Rules = append(access.Rules, fsm.AccessRule{Address: a + 1, Verdict: fsm.AccessAllow})
 	}
-	r := w.root
-	r.view = viewOf(t, &fsm.Bootstrap{Name: "x", Root: r.self.Identity, Created: 1}, &fsm.Set{Key: "feature_level", Value: "3"}, access)
-	r.sessions, r.groups = newSessionTable(room), NewGroupTable(GroupLimits{Total: room})
+	w.View = viewOf(t, &fsm.Bootstrap{Name: "x", Root: w.Self.Identity, Created: 1}, &fsm.Set{Key: "feature_level", Value: "3"}, access)
+	w.Sessions, w.groups.Subscriptions = session.NewTable(room), NewGroupTable(GroupLimits{Total: room})
 	return w
 }
 
 func (w *worker) arrive(a vl1.Address) bool {
-	w.now++
-	s := w.addSession(&session{id: vl1.Identity{Address: a}}, origin{}, true)
+	w.Now++
+	s := w.addSession(&session.Session{ID: vl1.Identity{Address: a}}, session.Origin{}, true)
 	if s != nil {
-		s.heard.Store(w.now)
+		s.Heard.Store(w.Now)
 	}
 	return s != nil
 }
@@ -33,20 +33,20 @@ func (w *worker) arrive(a vl1.Address) bool {
 func TestStrangersGiveWay(t *testing.T) {
 	const room, own = 100, 20
 	w := fullWorker(t, room, own)
-	sessions := w.root.sessions
+	sessions := w.Sessions
 	for a := range vl1.Address(50 * room) {
 		if !w.arrive(a + 1) {
 			t.Fatalf("device %d was refused", a+1)
 		}
-		if a > 5 && sessions.get(a-5) == nil {
+		if a > 5 && sessions.Get(a-5) == nil {
 			t.Fatalf("device %d has lost its session at once", a-5)
 		}
 	}
-	if sessions.len() != room {
-		t.Errorf("there are %d sessions, want %d", sessions.len(), room)
+	if sessions.Len() != room {
+		t.Errorf("there are %d sessions, want %d", sessions.Len(), room)
 	}
 	for a := range vl1.Address(own) {
-		if sessions.get(a+1) == nil {
+		if sessions.Get(a+1) == nil {
 			t.Errorf("the own device %d has lost its session", a+1)
 		}
 	}
@@ -59,12 +59,12 @@ func TestOnlyAHelloReplacesAStrangerThatIsOnline(t *testing.T) {
 		w.arrive(100 + a)
 	}
 	returns := func(a vl1.Address) bool {
-		return w.addSession(&session{id: vl1.Identity{Address: a}}, origin{}, false) != nil
+		return w.addSession(&session.Session{ID: vl1.Identity{Address: a}}, session.Origin{}, false) != nil
 	}
 	if stranger, ownDevice := returns(200), returns(own); stranger || !ownDevice {
 		t.Errorf("without a HELLO, a stranger gets a session: %t; an own device: %t", stranger, ownDevice)
 	}
-	w.now += stillOnline
+	w.Now += stillOnline
 	if !returns(200) {
 		t.Error("a silent stranger keeps its session")
 	}
@@ -86,7 +86,7 @@ func TestOwnDevicesSubscribeBesideStrangers(t *testing.T) {
 	for _, peer := range []vl1.Address{stranger, own} {
 		subscribed := 0
 		for i := range uint32(3 * room) {
-			if w.subscribe(peer, vl1.Group{Network: 1, ADI: i}) {
+			if w.groups.Subscribe(peer, vl1.Group{Network: 1, ADI: i}) {
 				subscribed++
 			}
 		}

@@ -1,6 +1,10 @@
 package packetpath
 
-import "net/netip"
+import (
+	"net/netip"
+
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+)
 
 // Rescuer is the former name of [Failover].
 //
@@ -30,26 +34,26 @@ func (c *Failover) Rescues() []FailoverReport { return c.Reports() }
 // EndpointLimiter has a token bucket for each endpoint.
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
-type EndpointLimiter = endpointLimiter
+type EndpointLimiter = limiter.EndpointLimiter
 
 // NewEndpointLimiter returns a limiter with at least that many slots. rate is in tokens per second.
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
 func NewEndpointLimiter(slots int, rate float64, burst int) *EndpointLimiter {
-	return newEndpointLimiter(slots, rate, burst)
+	return limiter.NewEndpointLimiter(slots, rate, burst)
 }
 
 // PairTable stores when something was last done for two peers.
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
-type PairTable = pairTable
+type PairTable = limiter.PairTable
 
 // NewPairTable returns a table for at least that many pairs.
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
-func NewPairTable(slots int) *PairTable { return newPairTable(slots) }
+func NewPairTable(slots int) *PairTable { return limiter.NewPairTable(slots) }
 
 // ReplayWindow stores the last packet IDs of one peer.
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
-type ReplayWindow = replayWindow
+type ReplayWindow = limiter.ReplayWindow

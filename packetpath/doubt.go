@@ -1,6 +1,10 @@
 package packetpath
 
-import "github.com/rootd/rootd/packetpath/internal/reset"
+import (
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
+)
 
 // A path is tested when there is a reason to doubt it:
 //
@@ -16,17 +20,15 @@ const (
 	leastPatient = 300                    // ms for the answer to an ECHO, at least
 	relayUnheard = reset.KeepaliveOverdue // ms of silence after which a path that relays use is tested; one with keepalives never is
 
-	mostEchoes = 6 // of one check, however many packets the client loses
-
 	checkSlots = 64 // ticks of the maintenance loop; more than a keepalive takes
 )
 
 // check is a step that is due for one client.
 type check struct {
-	s          *session
-	doubted    *path // the path that gets ECHOs
-	stopped    *path // the path on which the keepalives have stopped
-	sinceMs    int64 // of the last keepalive, or of the first ECHO
+	s          *session.Session
+	doubted    *session.Path // the path that gets ECHOs
+	stopped    *session.Path // the path on which the keepalives have stopped
+	sinceMs    int64         // of the last keepalive, or of the first ECHO
 	echoes     int
 	hasArrived bool // its first keepalive is due. A check that has none of these and no path waits for a later one
 	lostRoot   bool // the same, because the other root has failed
@@ -41,7 +43,7 @@ type checks struct {
 
 // add schedules a check for the first tick after a delay in ms.
 func (c *checks) add(delay int64, e check) {
-	ticks := min(max(0, delay)/maintainTick.Milliseconds(), checkSlots-2)
+	ticks := min(max(0, delay)/core.MaintainTick.Milliseconds(), checkSlots-2)
 	slot := &c.slots[(c.next+int(ticks))%checkSlots]
 	*slot = append(*slot, e)
 }
@@ -62,8 +64,8 @@ func (w *worker) runChecks(c *checks) {
 	slot := &c.slots[c.next]
 	c.next = (c.next + 1) % checkSlots
 	for i, e := range *slot {
-		if i%batchSize == 0 {
-			w.prefetchChecks((*slot)[i:min(i+batchSize, len(*slot))])
+		if i%core.BatchSize == 0 {
+			w.prefetchChecks((*slot)[i:min(i+core.BatchSize, len(*slot))])
 		}
 		switch {
 		case e.doubted != nil:
@@ -72,10 +74,10 @@ func (w *worker) runChecks(c *checks) {
 			w.followKeepalive(e.s, e.stopped)
 		case e.lostRoot:
 			w.checkLatency(c, e)
-		case e.hasArrived && w.isBehind():
+		case e.hasArrived && w.IsBehind():
 			c.add(reset.KeepaliveOverdue, e)
 		case e.hasArrived:
-			w.root.reportSign(reset.ArrivalUnconfirmed, e.s, nil)
+			w.ReportSign(reset.ArrivalUnconfirmed, e.s, nil)
 		default:
 			w.checkKeepalive(c, e)
 		}
@@ -84,44 +86,39 @@ func (w *worker) runChecks(c *checks) {
 	*slot = (*slot)[:0]
 }
 
-// testsPaths reports whether this member tests the paths of its clients.
-func (w *worker) testsPaths() bool {
-	return !w.root.fenced.Load() && w.root.keepWarm != 0 && w.root.view.State().Settings.RescueRate != 0
-}
-
 // watchRelay has a path tested on which a packet is about to be relayed, if the client has long been silent there.
-func (w *worker) watchRelay(s *session, at *path) {
-	if w.now-at.heard.Load() > relayUnheard {
+func (w *worker) watchRelay(s *session.Session, at *session.Path) {
+	if w.Now-at.Heard.Load() > relayUnheard {
 		w.requestDoubt(s, at)
 	}
 }
 
-func (w *worker) requestDoubt(s *session, at *path) {
-	last := at.echoed.Load()
-	if w.now-last > doubtEvery && w.mayDoubt(s, at) && at.echoed.CompareAndSwap(last, w.now) {
+func (w *worker) requestDoubt(s *session.Session, at *session.Path) {
+	last := at.Echoed.Load()
+	if w.Now-last > doubtEvery && w.mayDoubt(s, at) && at.Echoed.CompareAndSwap(last, w.Now) {
 		w.request(request{s: s, at: at})
 	}
 }
 
 // mayDoubt reports whether a path can be tested, and has not failed already. Clients before 1.10.3 test their paths by themselves.
-func (w *worker) mayDoubt(s *session, at *path) bool {
-	usable := at.confirmed.Load() && !at.tcp && !at.unanswered() && !s.leaves(at, w.now)
-	return usable && s.settled() && w.testsPaths() && w.isClient(s) && !w.isBehind()
+func (w *worker) mayDoubt(s *session.Session, at *session.Path) bool {
+	usable := at.Confirmed.Load() && !at.TCP && !at.Unanswered() && !s.Leaves(at, w.Now)
+	return usable && s.Settled() && w.TestsPaths() && w.IsClient(s) && !w.IsBehind()
 }
 
 // doubt begins to test a path.
-func (w *worker) doubt(c *checks, s *session, at *path) {
+func (w *worker) doubt(c *checks, s *session.Session, at *session.Path) {
 	if w.mayDoubt(s, at) {
-		w.echoDoubted(c, check{s: s, doubted: at, sinceMs: w.now})
+		w.echoDoubted(c, check{s: s, doubted: at, sinceMs: w.Now})
 	}
 }
 
 func (w *worker) echoDoubted(c *checks, e check) {
 	e.echoes++
-	w.inc(PathChecks)
-	w.echoAsRelayed(e.s, e.doubted)
-	patience := max(leastPatient, 2*int64(e.doubted.rtt.Load()))
-	if e.echoes >= doubtAfter && c.silence.IsWidespread(w.now) { // a member that is short of CPU must not add to its load
+	w.Inc(PathChecks)
+	w.EchoAsRelayed(e.s, e.doubted)
+	patience := max(leastPatient, 2*int64(e.doubted.RTT.Load()))
+	if e.echoes >= session.DoubtAfter && c.silence.IsWidespread(w.Now) { // a member that is short of CPU must not add to its load
 		patience = max(patience, doubtEvery)
 	}
 	c.add(patience, e)
@@ -129,21 +126,21 @@ func (w *worker) echoDoubted(c *checks, e check) {
 
 func (w *worker) checkPath(c *checks, e check) {
 	s, at := e.s, e.doubted
-	present := s.bestFor(at.addr.Addr()).Load()
-	heard := at.heard.Load() >= e.sinceMs || present != nil && present.heard.Load() >= e.sinceMs
-	isWidespread := c.silence.IsWidespread(w.now)
+	present := s.BestFor(at.Addr.Addr()).Load()
+	heard := at.Heard.Load() >= e.sinceMs || present != nil && present.Heard.Load() >= e.sinceMs
+	isWidespread := c.silence.IsWidespread(w.Now)
 	switch {
-	case heard && (isWidespread || w.isBehind()): // the loss was not on the client's line
+	case heard && (isWidespread || w.IsBehind()): // the loss was not on the client's line
 	case heard:
-		s.noteEchoes(e.echoes)
-	case at.unanswered() || w.root.fenced.Load() || s.leaves(at, w.now): // the answer no longer matters
-	case w.isBehind(): // it may have been lost here. The cause of the test recurs
-	case e.echoes < s.echoesNeeded(), isWidespread && w.now-e.sinceMs < reset.Patience:
+		s.NoteEchoes(e.echoes)
+	case at.Unanswered() || w.Fenced.Load() || s.Leaves(at, w.Now): // the answer no longer matters
+	case w.IsBehind(): // it may have been lost here. The cause of the test recurs
+	case e.echoes < s.EchoesNeeded(), isWidespread && w.Now-e.sinceMs < reset.Patience:
 		w.echoDoubted(c, e)
 	default:
-		w.inc(PathsBroken)
-		at.missed.Store(doubtAfter)
-		w.revoke(s.id.Address)
+		w.Inc(PathsBroken)
+		at.Missed.Store(session.DoubtAfter)
+		w.Revoke(s.ID.Address)
 		if !w.trySibling(c, s, at) {
 			w.askPastRelay(s, at)
 			w.resetElsewhere(s, at)
@@ -151,50 +148,34 @@ func (w *worker) checkPath(c *checks, e check) {
 	}
 }
 
-// noteEchoes records that a client has answered the last of n ECHOs. Only a client with partners has direct paths that a reset disturbs.
-func (s *session) noteEchoes(n int) {
-	p := s.partners.Load()
-	for echo := 1; p != nil && echo <= n; echo++ {
-		p.echoLoss = p.echoLoss.Add(echo == n)
-	}
-}
-
-// echoesNeeded returns how many unanswered ECHOs show that a path of the client is broken.
-func (s *session) echoesNeeded() int {
-	if p := s.partners.Load(); p != nil {
-		return p.echoLoss.Needed(doubtAfter, mostEchoes)
-	}
-	return doubtAfter
-}
-
 // trySibling moves relays to a path of the same family that was heard later than a broken one, and tests it. A client that has restarted
 // has such a path. trySibling reports whether there was one.
-func (w *worker) trySibling(c *checks, s *session, broken *path) bool {
-	sibling := s.heardSince(!broken.addr.Addr().Is4(), broken.heard.Load()+1)
-	if sibling == nil || sibling.unanswered() {
+func (w *worker) trySibling(c *checks, s *session.Session, broken *session.Path) bool {
+	sibling := s.HeardSince(!broken.Addr.Addr().Is4(), broken.Heard.Load()+1)
+	if sibling == nil || sibling.Unanswered() {
 		return false
 	}
-	w.switchTo(s, sibling)
+	w.SwitchTo(s, sibling)
 	w.doubt(c, s, sibling)
 	return true
 }
 
 // resetElsewhere has a client reset on another path, because it no longer answers on at. Its partners are reset, too: nothing else
 // would take them off their direct paths if it has lost a family, or comes back with other ports.
-func (w *worker) resetElsewhere(s *session, at *path) {
-	peer, v6 := s.id.Address, !at.addr.Addr().Is4()
-	switch member := w.memberOf(peer, !v6); {
+func (w *worker) resetElsewhere(s *session.Session, at *session.Path) {
+	peer, v6 := s.ID.Address, !at.Addr.Addr().Is4()
+	switch member := w.MemberOf(peer, !v6); {
 	case member == 0:
-		if standby := w.chooseStandby(s, at); standby != 0 {
-			w.sendSign(standby, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: v6})
-			w.sendPartners(standby, s)
+		if standby := w.standbys.Choose(s, at); standby != 0 {
+			w.SendSign(standby, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: v6})
+			w.SendPartners(standby, s)
 		}
-		w.askOtherRootToReset(peer)
-	case member != w.root.member:
-		w.sendSign(member, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: !v6})
+		w.roots.AskToReset(peer)
+	case member != w.Member:
+		w.SendSign(member, reset.Sign{Device: peer, Reason: reset.PathBroken, IsIPv6: !v6})
 	default:
-		if other := live(s.family(!v6), w.now); other != nil {
-			w.root.reportSign(reset.FamilyBroken, s, other)
+		if other := session.Live(s.Family(!v6), w.Now); other != nil {
+			w.ReportSign(reset.FamilyBroken, s, other)
 		}
 	}
 	w.reportToPartners(reset.PeerSilent, s)

@@ -3,4 +3,4 @@ package packetpath
 import "github.com/rootd/rootd/packetpath/internal/reset"
 
 // SweepForFailedRoot does what follows the verdict that the other root has failed.
-func (r *Root) SweepForFailedRoot() { r.resets.AddSweep(reset.RootFailed) }
+func (r *Root) SweepForFailedRoot() { r.shared.Resets.AddSweep(reset.RootFailed) }

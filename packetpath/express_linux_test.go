@@ -17,6 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
 )
 
 var expressPackets = flag.Int("express.packets", 10_000, "random packets for TestExpressSendsTheSame")
@@ -106,8 +108,8 @@ func TestExpressSendsTheSame(t *testing.T) {
 			p = p[:random.IntN(60)]
 		}
 		if len(p) > headHops {
-			copy(p[8:], to.id.Address.Append(nil))
-			copy(p[13:], b.peers[i].id.Address.Append(nil))
+			copy(p[8:], to.ID.Address.Append(nil))
+			copy(p[13:], b.peers[i].ID.Address.Append(nil))
 			if random.IntN(3) == 0 {
 				p[13] = 0xff // a fragment
 			}
@@ -117,10 +119,10 @@ func TestExpressSendsTheSame(t *testing.T) {
 		}
 		if n%100 == 0 {
 			w.begin()
-			w.root.lane.Beat(w.now)
+			w.Lane.Beat(w.Now)
 		}
-		in := frame(b.mac[0], b.mac[1], from.addr, w.root.here(from), p)
-		bare := from.addr.Addr().Is4() && n%2 == 0 // no checksum, as from many clients
+		in := frame(b.mac[0], b.mac[1], from.Addr, w.root.here(from), p)
+		bare := from.Addr.Addr().Is4() && n%2 == 0 // no checksum, as from many clients
 		if bare {
 			in[40], in[41] = 0, 0
 		}
@@ -129,26 +131,28 @@ func TestExpressSendsTheSame(t *testing.T) {
 			t.Fatal(err)
 		}
 		own := bytes.Clone(p)
+		socket := w.Listeners[b.at[k].Port].Conns[0].(*logtest.Socket)
+		socket.Last = socket.Last[:0]
 		w.datagram(own, from)
-		o := &w.out[b.at[k].port]
-		if o.n == 0 && out != nil {
+		w.Flush()
+		if len(socket.Last) == 0 && out != nil {
 			t.Fatalf("packet %d: the program forwards what the sockets do not: %x", n, p)
 		}
-		if o.n > 0 {
+		if len(socket.Last) > 0 {
 			relayed++
 		}
 		if out != nil {
 			fast++
-			if far := b.hops[to.id.Address] != 1; elsewhere != far {
+			if far := b.hops[to.ID.Address] != 1; elsewhere != far {
 				t.Errorf("it leaves by another interface: %v, want %v", elsewhere, far)
 			}
-			want := frame(b.mac[1], b.mac[0], w.root.here(b.at[k]), o.batch[0].Addr, o.batch[0].Buf[:o.batch[0].N])
-			if bare && b.at[k].addr.Addr().Is4() {
+			want := frame(b.mac[1], b.mac[0], w.root.here(b.at[k]), socket.Last[0].Addr, socket.Last[0].Buf[:socket.Last[0].N])
+			if bare && b.at[k].Addr.Addr().Is4() {
 				want[40], want[41] = 0, 0
 			}
 			checkFrame(t, out, want)
 		}
-		w.flush()
+		w.Flush()
 		if t.Failed() {
 			t.Fatalf("packet %d: %x", n, p)
 		}
@@ -184,8 +188,8 @@ func TestExpressLearnsTheMTU(t *testing.T) {
 	lane := openLane(t, 64)
 	b := newExpressBench(t, lane.Table, 4, nil)
 	b.relay(t, 1, 3)
-	sent := frame(b.mac[1], b.mac[0], b.w.root.here(b.at[3]), b.at[3].addr, b.packet(1, 3))[14:]
-	report := frame(b.mac[0], b.mac[1], b.at[3].addr, b.w.root.here(b.at[3]), append(make([]byte, 0, 400), sent...))
+	sent := frame(b.mac[1], b.mac[0], b.w.root.here(b.at[3]), b.at[3].Addr, b.packet(1, 3))[14:]
+	report := frame(b.mac[0], b.mac[1], b.at[3].Addr, b.w.root.here(b.at[3]), append(make([]byte, 0, 400), sent...))
 	report[20] = unix.IPPROTO_ICMPV6
 	report[54], report[55] = 2, 0 // the header of an ICMP message is as long as that of UDP
 	if _, _, err := lane.Try(report); err != nil {
@@ -213,12 +217,12 @@ func TestExpressPasses(t *testing.T) {
 		"for another machine": set(5, 9),
 		"to another port":     set(37, 1),
 		"from another peer":   set(42+14, 9),
-		"too many hops":       set(42+headHops, maxHops),
+		"too many hops":       set(42+headHops, core.MaxHops),
 		"too large for IPv6": func(b *expressBench, _ []byte) []byte {
-			return frame(b.mac[0], b.mac[1], b.at[0].addr, b.w.root.here(b.at[0]), append(b.packet(0, 1), make([]byte, 1500)...)[:1500-48+1])
+			return frame(b.mac[0], b.mac[1], b.at[0].Addr, b.w.root.here(b.at[0]), append(b.packet(0, 1), make([]byte, 1500)...)[:1500-48+1])
 		},
-		"revoked":           func(b *expressBench, f []byte) []byte { b.w.revoke(b.peers[1].id.Address); return f },
-		"the lease is over": func(b *expressBench, f []byte) []byte { lane.Beat(b.w.now + express.Lease); return f },
+		"revoked":           func(b *expressBench, f []byte) []byte { b.w.Revoke(b.peers[1].ID.Address); return f },
+		"the lease is over": func(b *expressBench, f []byte) []byte { lane.Beat(b.w.Now + express.Lease); return f },
 		"the grant is spent": func(b *expressBench, f []byte) []byte {
 			b.slot(0, 1).Grant(2*int64(len(b.packet(0, 1))) - 1)
 			lane.Try(f)
@@ -229,7 +233,7 @@ func TestExpressPasses(t *testing.T) {
 			lane.RevokeAll()
 			b := newExpressBench(t, lane.Table, 2, nil)
 			b.relay(t, 0, 1)
-			f := frame(b.mac[0], b.mac[1], b.at[0].addr, b.w.root.here(b.at[0]), b.packet(0, 1))
+			f := frame(b.mac[0], b.mac[1], b.at[0].Addr, b.w.root.here(b.at[0]), b.packet(0, 1))
 			if out, _, err := lane.Try(f); out == nil {
 				t.Fatalf("the program does not forward a normal frame: %v", err)
 			}

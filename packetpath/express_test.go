@@ -8,6 +8,9 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/logtest"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -15,8 +18,8 @@ import (
 // expressBench is a worker with a lane, and peers that know each other.
 type expressBench struct {
 	w     *worker
-	peers []*session
-	at    []origin
+	peers []*session.Session
+	at    []session.Origin
 	mac   [2][6]byte             // of this member and of the next hop
 	hops  map[vl1.Address]uint32 // interfaces
 }
@@ -32,29 +35,29 @@ func newExpressBench(t *testing.T, lane *express.Table, peers int, change func(*
 	addrs := []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:9993"), netip.MustParseAddrPort("[2001:db8::1]:443")}
 	var sockets Sockets
 	for _, a := range addrs {
-		s, err := Listen([]netip.AddrPort{a}, 1, hole{a}.listen, udp.Options{})
+		s, err := Listen([]netip.AddrPort{a}, 1, (&logtest.Socket{Addr: a}).Listen, udp.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		sockets.Add(s)
 	}
 	r := New(Options{
-		Sockets: &sockets, Identity: root, Sink: deaf{}, Groups: NewGroupTable(GroupLimits{}), Limits: limits, Lane: lane,
+		Sockets: &sockets, Identity: root, Sink: logtest.Sink{}, Groups: NewGroupTable(GroupLimits{}), Limits: limits, Lane: lane,
 		View: viewOf(t, &fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: root.Identity, Created: 1}),
 	})
 	b := &expressBench{w: r.newWorker(0), mac: [2][6]byte{{2, 1, 1, 1, 1, 1}, {2, 2, 2, 2, 2, 2}}, hops: map[vl1.Address]uint32{}}
 	b.w.begin()
-	lane.Beat(b.w.now)
+	lane.Beat(b.w.Now)
 	for i := range peers {
-		from := origin{addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), uint16(1000+i))}
+		from := session.Origin{Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}), uint16(1000+i))}
 		if i%2 != 0 {
-			from = origin{port: 1, addr: netip.AddrPortFrom(netip.AddrFrom16([16]byte{0x20, 1, 13: byte(i >> 16), byte(i >> 8), byte(i)}), uint16(1000+i))}
+			from = session.Origin{Port: 1, Addr: netip.AddrPortFrom(netip.AddrFrom16([16]byte{0x20, 1, 13: byte(i >> 16), byte(i >> 8), byte(i)}), uint16(1000+i))}
 		}
-		s := r.sessions.insert(&session{id: vl1.Identity{Address: 0x1000000000 + vl1.Address(i)*0x10001}})
-		at, _ := s.heardFrom(from, uint64(i)+1, b.w.now)
-		at.confirmed.Store(true)
-		b.hops[s.id.Address] = 1 + uint32(i/8%2) // the program runs on the first
-		s.prefer(at, b.w.now)
+		s := r.shared.Sessions.Insert(&session.Session{ID: vl1.Identity{Address: 0x1000000000 + vl1.Address(i)*0x10001}})
+		at, _ := s.HeardFrom(from, uint64(i)+1, b.w.Now)
+		at.Confirmed.Store(true)
+		b.hops[s.ID.Address] = 1 + uint32(i/8%2) // the program runs on the first
+		s.HeardFrom(from, uint64(i)+1, b.w.Now)  // relays use it now
 		b.peers, b.at = append(b.peers, s), append(b.at, from)
 	}
 	return b
@@ -76,7 +79,7 @@ func identityOf(t *testing.T) *vl1.SecretIdentity {
 
 // packet returns a packet between two peers that needs no introduction.
 func (b *expressBench) packet(from, to int) vl1.Packet {
-	return append(vl1.NewPacket(nil, 1, b.peers[to].id.Address, b.peers[from].id.Address, vl1.VerbFrame), make([]byte, 200)...)
+	return append(vl1.NewPacket(nil, 1, b.peers[to].ID.Address, b.peers[from].ID.Address, vl1.VerbFrame), make([]byte, 200)...)
 }
 
 // relay makes the sockets relay packets until the lane has the conversation.
@@ -85,7 +88,7 @@ func (b *expressBench) relay(t *testing.T, from, to int) {
 	for range 1000 {
 		b.w.begin()
 		b.w.datagram(b.packet(from, to), b.at[from])
-		b.w.flush()
+		b.w.Flush()
 		if b.route(); b.holds(from, to) {
 			return
 		}
@@ -96,17 +99,17 @@ func (b *expressBench) relay(t *testing.T, from, to int) {
 // route writes the conversation that waits for its route.
 func (b *expressBench) route() {
 	select {
-	case c := <-b.w.root.lane.Offers():
-		b.w.root.lane.Find(&c).Write(&c, express.Route{Here: b.mac[0], Interface: b.hops[c.Dest], From: b.mac[0], To: b.mac[1], MTU: 1500})
+	case c := <-b.w.Lane.Offers():
+		b.w.Lane.Find(&c).Write(&c, express.Route{Here: b.mac[0], Interface: b.hops[c.Dest], From: b.mac[0], To: b.mac[1], MTU: 1500})
 	default:
 	}
 }
 
 func (b *expressBench) slot(from, to int) express.Slot {
-	lane, dest := b.w.root.lane, b.peers[to].id.Address
+	lane, dest := b.w.Lane, b.peers[to].ID.Address
 	return lane.Find(&express.Conversation{
-		Source: b.peers[from].id.Address, Dest: dest, Sender: b.at[from].addr, At: b.w.root.here(b.at[from]),
-		Mark: lane.Version() + lane.Mark(dest), Now: b.w.now,
+		Source: b.peers[from].ID.Address, Dest: dest, Sender: b.at[from].Addr, At: b.w.root.here(b.at[from]),
+		Mark: lane.Version() + lane.Mark(dest), Now: b.w.Now,
 	})
 }
 
@@ -127,28 +130,25 @@ func TestExpressForgets(t *testing.T) {
 		change func(b *expressBench)
 	}{
 		{"the receiver moves", func(b *expressBench) {
-			from := origin{addr: netip.MustParseAddrPort("198.51.100.7:7")}
+			from := session.Origin{Addr: netip.MustParseAddrPort("198.51.100.7:7")}
 			at := b.w.heard(b.peers[2], from, 77)
-			at.echoID.Store(7)
-			at.echoed.Store(b.w.now)
-			b.w.ok(b.peers[2], at, vl1.AppendOKEcho(vl1.NewPacket(nil, 78, b.w.root.self.Address, b.peers[2].id.Address, vl1.VerbOK), 7, nil), from)
+			at.EchoID.Store(7)
+			at.Echoed.Store(b.w.Now)
+			b.w.ok(b.peers[2], at, vl1.AppendOKEcho(vl1.NewPacket(nil, 78, b.w.Self.Address, b.peers[2].ID.Address, vl1.VerbOK), 7, nil), from)
 		}},
 		{"its path expires", func(b *expressBench) {
-			b.peers[2].first.heard.Store(b.w.now - pathExpiry - 1)
+			b.peers[2].First.Heard.Store(b.w.Now - session.PathExpiry - 1)
 			b.w.visit(b.peers[2], &rttBook{})
 		}},
 		{"its session ends", func(b *expressBench) {
-			b.peers[2].heard.Store(b.w.now - sessionExpiry - 1)
+			b.peers[2].Heard.Store(b.w.Now - sessionExpiry - 1)
 			b.w.visit(b.peers[2], &rttBook{})
 		}},
 		{"another member reports it", func(b *expressBench) {
 			c := b.w.root.NewReceiver()
 			c.Begin()
-			c.Message(2, kindClaim, b.peers[2].familyOf(&b.peers[2].first).appendTo(nil))
+			c.Message(2, core.KindClaim, b.peers[2].FamilyOf(&b.peers[2].First).AppendTo(nil))
 			c.End()
-		}},
-		{"the predictor listens for the pair", func(b *expressBench) {
-			(&predictor{w: b.w, noticed: newPairTable(8)}).hearNext(&natDevice{s: b.peers[0]}, &natPair{partner: b.peers[2].id.Address})
 		}},
 		{"the log refuses a device", func(b *expressBench) {
 			b.w.accessState.guests = 1 // as if the settings had changed
@@ -188,9 +188,9 @@ func TestExpressKeepsLimits(t *testing.T) {
 				slot.Grant(0) // as if the program had forwarded all it may
 				spent += int(left)
 				b.w.datagram(b.packet(0, 2), b.at[0])
-				b.w.flush()
+				b.w.Flush()
 			}
-			all := spent + int(b.w.n[RelayedBytes])
+			all := spent + int(b.w.Own(RelayedBytes))
 			if all > rate+rate/100 || all < rate*9/10 { // some time passed before the loop
 				t.Errorf("relayed %d bytes, %d of them by the program; the limit is %d", all, spent, rate)
 			}
@@ -208,10 +208,10 @@ func TestExpressLeavesBytes(t *testing.T) {
 	for n := range 80 * (peers - 1) { // less than half of the limit
 		from := 1 + n%(peers-1)
 		b.w.datagram(b.packet(from, 0), b.at[from])
-		b.w.flush()
+		b.w.Flush()
 		b.route()
 	}
-	if n := b.w.n[RelayLimited]; n != 0 {
+	if n := b.w.Own(RelayLimited); n != 0 {
 		t.Errorf("%d packets were dropped", n)
 	}
 }
@@ -220,10 +220,10 @@ func TestExpressIgnoresForgedSenders(t *testing.T) {
 	b := newExpressBench(t, express.NewTable(64), 4, nil)
 	for range 1000 {
 		b.w.datagram(b.packet(0, 1), b.at[2])
-		b.w.flush()
+		b.w.Flush()
 	}
-	if n := len(b.w.root.lane.Offers()); n != 0 || b.w.n[Relayed] != 1000 {
-		t.Errorf("%d conversations wait for the lane, %d packets were relayed", n, b.w.n[Relayed])
+	if n := len(b.w.Lane.Offers()); n != 0 || b.w.Own(Relayed) != 1000 {
+		t.Errorf("%d conversations wait for the lane, %d packets were relayed", n, b.w.Own(Relayed))
 	}
 }
 
@@ -231,11 +231,11 @@ func TestExpressAllocatesNothing(t *testing.T) {
 	b := newExpressBench(t, express.NewTable(64), 4, nil)
 	p := b.packet(0, 1)
 	allocs := testing.AllocsPerRun(20, func() {
-		b.w.revoke(p.Dest())
+		b.w.Revoke(p.Dest())
 		for range 100 {
 			p.SetHops(0)
 			b.w.datagram(p, b.at[0])
-			b.w.flush()
+			b.w.Flush()
 			b.route()
 		}
 	})

@@ -12,6 +12,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -35,11 +37,9 @@ import (
 // After a false alarm, peers stay at the member that took them until steering moves them.
 const (
 	failoverTick   = 100 * time.Millisecond
-	recordsPerScan = 20_000    // records between two checks of the context
 	failoverGiveUp = 600_000   // ms after the first push
 	reportFor      = 3_600_000 // ms for which a failure is reported
 	pinAgain       = 300       // ms between two self-redirects; two must follow the redirect through another root, which may be 350 ms late
-	settleFor      = 5_000     // ms until the log shows a peer that has arrived
 	heardHere      = 20_000    // ms for which the NAT of a peer stays open after a packet from it
 	gateReopens    = 36_000    // ms after the last push; the client waits 30 s
 	returnWithin   = 1_500     // ms in which a member that has a new epoch takes back the peers that still answer it
@@ -173,27 +173,25 @@ func (c *Failover) Run(ctx context.Context) {
 	var state *fsm.State
 	for c.pause(ctx, state) {
 		c.w.begin()
-		state = c.w.root.view.State()
+		state = c.w.View.State()
 		c.watch(ctx, state)
-		c.inherit(ctx, c.w.root.view.State())
-		if c.w.root.fenced.Load() {
+		c.inherit(ctx, c.w.View.State())
+		if c.w.Fenced.Load() {
 			c.abandon()
 		}
 		c.offerToLost()
 		c.work()
 		c.w.end()
 		c.show()
-		if len(c.steps) > 0 && c.w.root.handoffs != nil {
-			c.w.root.handoffs.OfferHandoffs(c.steps)
-		}
+		c.w.handoffs.Propose(c.steps)
 		c.steps = c.steps[:0]
 	}
 }
 
 // pause waits for the next tick. While no peer is stranded and all members are heard, only the log can begin a failover.
 func (c *Failover) pause(ctx context.Context, seen *fsm.State) bool {
-	if c.idle() && len(c.w.around.silent) == 0 {
-		return c.w.root.view.Poll(ctx, seen, failoverTick)
+	if c.idle() && len(c.w.Around.Silent) == 0 {
+		return c.w.View.Poll(ctx, seen, failoverTick)
 	}
 	return wait.Tick(ctx, failoverTick)
 }
@@ -225,25 +223,25 @@ func (c *Failover) show() {
 
 // work runs the steps that are due: self-redirects first, then further pushes, then first pushes.
 func (c *Failover) work() {
-	c.w.root.pacer.Limit(pace.Failover, failoverLimit(c.w.root.view.State()))
+	c.w.Pacer.Limit(pace.Failover, failoverLimit(c.w.View.State()))
 	via := c.via()
 	for _, q := range [...]*fifo{&c.pinning, &c.blocked} {
-		for o := range q.popDue(c.w.now) {
+		for o := range q.popDue(c.w.Now) {
 			c.pin(o)
 		}
 	}
-	for o := range c.late.popDue(c.w.now) {
+	for o := range c.late.popDue(c.w.Now) {
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
 		} else {
 			c.push(o, 0, via)
 		}
 	}
-	for o := range c.settling.popDue(c.w.now) {
-		c.settle(c.w.root.view.State(), o)
+	for o := range c.settling.popDue(c.w.Now) {
+		c.settle(c.w.View.State(), o)
 	}
 	for try := len(c.pushing) - 1; try >= 0; try-- {
-		for o := range c.pushing[try].popDue(c.w.now) {
+		for o := range c.pushing[try].popDue(c.w.Now) {
 			c.again(o, try, via)
 		}
 	}
@@ -255,19 +253,19 @@ func (c *Failover) work() {
 // beginWaiting takes the first step for as many peers as the budget allows.
 func (c *Failover) beginWaiting(via []netip.AddrPort) {
 	for len(c.waiting) > 0 && c.hasBudget() {
-		o := strandedPeer{lost: c.waiting[len(c.waiting)-1], since: c.w.now}
+		o := strandedPeer{lost: c.waiting[len(c.waiting)-1], since: c.w.Now}
 		if c.waiting = c.waiting[:len(c.waiting)-1]; len(c.waiting) == 0 {
 			c.waiting = nil // free the memory
 		}
 		if at, ok := c.settledAt(&o); ok {
 			c.found(&o, at)
-			if at == c.w.root.member {
+			if at == c.w.Member {
 				c.pinSettled(o)
 			}
 			continue
 		}
-		if o.of.Dead != restored && (o.late || len(via) == 0 && c.w.root.keepWarm != 0 && c.near(&o, 0) == nil) {
-			o.due = c.w.now + pushTimes[1]
+		if o.of.Dead != restored && (o.late || len(via) == 0 && c.w.KeepWarm != 0 && c.near(&o, 0) == nil) {
+			o.due = c.w.Now + pushTimes[1]
 			c.late.push(o)
 			continue
 		}
@@ -277,20 +275,20 @@ func (c *Failover) beginWaiting(via []netip.AddrPort) {
 
 // failoverLimit returns rescue_rate, or 0 if no operator has set it.
 func failoverLimit(state *fsm.State) int {
-	return rateIfSet(state, "rescue_rate", state.Settings.RescueRate)
+	return placement.RateIfSet(state, "rescue_rate", state.Settings.RescueRate)
 }
 
 func (c *Failover) hasBudget() bool {
-	return c.w.root.TakesOver() && c.w.root.pacer.Allows(pace.Failover, c.w.now)
+	return c.w.TakesOver() && c.w.Pacer.Allows(pace.Failover, c.w.Now)
 }
 
-func (c *Failover) spend() { c.w.root.pacer.Spend(pace.Failover) }
+func (c *Failover) spend() { c.w.Pacer.Spend(pace.Failover) }
 
 // mayRetry reports whether a peer may get a further push. One that has not followed the first is probably offline, so it waits for those
 // that have had none, unless it answers its standby, or could not follow before it had the new planet.
 func (c *Failover) mayRetry(o *strandedPeer) bool {
-	isItsTurn := len(c.waiting) == 0 || o.blind || c.w.root.standbyPath(o.peer) != nil
-	return isItsTurn && c.w.now-o.last >= callAgain && c.hasBudget()
+	isItsTurn := len(c.waiting) == 0 || o.blind || c.w.standbys.Path(o.peer) != nil
+	return isItsTurn && c.w.Now-o.last >= callAgain && c.hasBudget()
 }
 
 // again checks a stranded peer after a push.
@@ -298,22 +296,22 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 	at, settled := c.settledAt(&o)
 	switch {
 	case c.arrived(&o):
-		c.w.inc(Rescued)
+		c.w.Inc(Rescued)
 		o.of.Arrived++
 		c.resetArrived(o)
 		c.pin(o)
-	case settled && c.w.now-o.last < pushTimes[1]:
+	case settled && c.w.Now-o.last < pushTimes[1]:
 		// The redirect may still be on its way. It takes the peer from its new member, and gives it back the dead path until the pins.
 		c.expect(&o)
 		c.wait(o, try)
 	case settled:
 		c.found(&o, at)
-	case c.w.now-o.since >= failoverGiveUp && (try+1 == len(pushTimes) || !c.w.root.TakesOver()): // its turn may have come late
-		c.w.inc(RescuesGivenUp)
+	case c.w.Now-o.since >= failoverGiveUp && (try+1 == len(pushTimes) || !c.w.TakesOver()): // its turn may have come late
+		c.w.Inc(RescuesGivenUp)
 		o.of.GivenUp++
 	case o.stuck && len(via) > 0 && c.hasBudget():
 		c.push(o, try, via)
-	case try+1 < len(pushTimes) && c.w.now-o.since >= o.tries()[try+1] && c.mayRetry(&o):
+	case try+1 < len(pushTimes) && c.w.Now-o.since >= o.tries()[try+1] && c.mayRetry(&o):
 		c.push(o, try+1, via)
 	default:
 		c.expect(&o)
@@ -324,9 +322,9 @@ func (c *Failover) again(o strandedPeer, try int, via []netip.AddrPort) {
 
 // expect makes the handoff manager repeat the ECHO to a peer that has sent something, but has not confirmed its path.
 func (c *Failover) expect(o *strandedPeer) {
-	if s := c.w.root.sessions.get(o.peer); s != nil && s.spoke.Load() >= o.since {
-		for i := range s.awaited {
-			s.awaited[i].Store(s.spoke.Load() + proveFor)
+	if s := c.w.Sessions.Get(o.peer); s != nil && s.Spoke.Load() >= o.since {
+		for i := range s.Awaited {
+			s.Awaited[i].Store(s.Spoke.Load() + session.ProveFor)
 		}
 	}
 }
@@ -342,45 +340,45 @@ func (o *strandedPeer) tries() *[len(pushTimes)]int64 {
 func (c *Failover) wait(o strandedPeer, try int) {
 	const checksPerTick = 5_000 // of one queue
 	ticks := 1 + len(c.pushing[try].all)/checksPerTick
-	switch since := c.w.now - o.since; {
+	switch since := c.w.Now - o.since; {
 	case since > 2*pushTimes[3]:
 		ticks = max(ticks, 100)
 	case since > 2*pushTimes[2]:
 		ticks = max(ticks, 20)
 	}
-	o.due = c.w.now + int64(ticks)*failoverTick.Milliseconds()
+	o.due = c.w.Now + int64(ticks)*failoverTick.Milliseconds()
 	c.pushing[try].push(o)
 }
 
 // found counts a peer that needs no help: another member has it, the log has forgotten it (at is 0), or it came here by itself.
 func (c *Failover) found(o *strandedPeer, at table.MemberID) {
-	if at == c.w.root.member {
-		c.w.inc(Rescued)
+	if at == c.w.Member {
+		c.w.Inc(Rescued)
 		o.of.Arrived++
 		return
 	}
-	c.w.inc(RescuedElsewhere)
+	c.w.Inc(RescuedElsewhere)
 	o.of.Elsewhere++
 }
 
 // arrived reports whether the peer has sent something to this member since the first push.
 func (c *Failover) arrived(o *strandedPeer) bool {
-	s := c.w.root.sessions.get(o.peer)
-	if s == nil || s.heard.Load() < o.since {
+	s := c.w.Sessions.Get(o.peer)
+	if s == nil || s.Heard.Load() < o.since {
 		return false
 	}
-	at := s.route(c.w.now)
-	return at != nil && at.heard.Load() >= o.since
+	at := s.Route(c.w.Now)
+	return at != nil && at.Heard.Load() >= o.since
 }
 
 // settledAt returns the member that has the peer in the log. ok is also true if the log has forgotten the peer.
 func (c *Failover) settledAt(o *strandedPeer) (at table.MemberID, ok bool) {
 	var r table.Record
-	state := c.w.root.view.State()
+	state := c.w.View.State()
 	if !state.PeerKeyless(o.peer, &r) {
 		return 0, true
 	}
-	return attachedAnywhere(state, &r)
+	return placement.AttachedAnywhere(state, &r)
 }
 
 // push sends a stranded peer a redirect to this member, and a direct packet. The redirect goes through another root, unless the peer sent
@@ -388,7 +386,7 @@ func (c *Failover) settledAt(o *strandedPeer) (at table.MemberID, ok bool) {
 func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 	w := c.w
 	var rec table.Record
-	if !w.root.view.Peer(o.peer, &rec) {
+	if !w.View.Peer(o.peer, &rec) {
 		c.found(&o, 0)
 		return
 	}
@@ -397,7 +395,7 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 	direct := try == 0 || alone && try < 3 // the NAT may still be open from the time before this member restarted
 	if o.of.Dead == restored {
 		to, listed := c.successors.of(&rec, o.v4, o.v6)
-		if to != w.root.member {
+		if to != w.Member {
 			o.of.Peers-- // another member takes it now
 			return
 		}
@@ -420,14 +418,14 @@ func (c *Failover) push(o strandedPeer, try int, via []netip.AddrPort) {
 		if o.last == 0 {
 			o.of.Pushed++
 		}
-		o.last = w.now
+		o.last = w.Now
 		o.row++
-		w.inc(RescuePushes)
+		w.Inc(RescuePushes)
 		o.stuck = false
 	} else {
 		c.call(&o, near, &key)
 	}
-	o.called = w.now
+	o.called = w.Now
 	c.wait(o, try)
 	if direct {
 		c.sendDirect(&o, &rec, &key)

@@ -2,8 +2,10 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 )
 
 // Without a quorum the log declares nobody down, so no failover begins. Then a standby that has not heard the member of a peer for some
@@ -29,32 +31,28 @@ type offer struct {
 func (c *Failover) offerToLost() {
 	w := c.w
 	for member := range c.offers {
-		if w.around.hears(member) && c.incarnations[member].up {
+		if w.Around.Hears(member) && c.incarnations[member].up {
 			delete(c.offers, member)
 		}
 	}
-	if w.root.fenced.Load() || w.root.view.State().Settings.RescueRate == 0 {
+	if w.Fenced.Load() || w.View.State().Settings.RescueRate == 0 {
 		return
 	}
-	for _, member := range w.around.lost {
+	for _, member := range w.Around.Lost {
 		if c.offers[member] == nil && c.incarnations[member].up {
-			c.offers[member] = &offer{sinceMs: w.now, shardsLeft: sessionShards}
+			c.offers[member] = &offer{sinceMs: w.Now, shardsLeft: session.Shards}
 		}
 	}
 	for member, o := range c.offers {
 		for o.shardsLeft > 0 && c.mayKnock() {
 			o.shardsLeft--
-			w.root.parked.each(o.shardsLeft, func(p *parkedStandby) {
-				if w.memberOfParked(p) == member {
-					w.root.unpark(p)
-				}
-			})
-			w.root.sessions.each(o.shardsLeft, func(s *session) { c.offerTo(s, member, o) })
+			w.standbys.UnparkPeersOf(member, o.shardsLeft)
+			w.Sessions.Each(o.shardsLeft, func(s *session.Session) { c.offerTo(s, member, o) })
 		}
-		for len(o.late) > 0 && w.now-o.sinceMs >= pushTimes[1] && c.mayKnock() {
+		for len(o.late) > 0 && w.Now-o.sinceMs >= pushTimes[1] && c.mayKnock() {
 			peer := o.late[len(o.late)-1]
 			o.late = o.late[:len(o.late)-1]
-			if w.memberOf(peer.peer, !peer.v4) == member {
+			if w.MemberOf(peer.peer, !peer.v4) == member {
 				c.knockAsStandby(peer, o)
 			}
 		}
@@ -62,13 +60,13 @@ func (c *Failover) offerToLost() {
 }
 
 // mayKnock reports whether the queue of resets is short. A peer may be served in another way before a long one gets to it.
-func (c *Failover) mayKnock() bool { return c.w.root.resets.Len() < c.w.root.pacer.Rate(pace.Resets)/4 }
+func (c *Failover) mayKnock() bool { return c.w.Resets.Len() < c.w.Pacer.Rate(pace.Resets)/4 }
 
 // knockAtCrowd knocks at the next peers of a crowd, and reports whether the other steps of the failover must wait.
 func (c *Failover) knockAtCrowd() (isKnocking bool) {
 	w := c.w
 	if len(c.crowd) > 0 {
-		c.knockedMs = w.now
+		c.knockedMs = w.Now
 	}
 	for len(c.crowd) > 0 && c.mayKnock() {
 		peer := c.crowd[len(c.crowd)-1]
@@ -76,27 +74,27 @@ func (c *Failover) knockAtCrowd() (isKnocking bool) {
 		if len(c.crowd) == 0 {
 			c.crowd = nil // free the memory
 		}
-		at, s := w.root.standbyPath(peer), w.root.sessions.get(peer)
-		if at != nil && s != nil && s.reach.SinceCalled(w.now) >= failureInLog { // or it has had the offer
-			w.root.reportSign(reset.MemberLost, s, at)
+		at, s := w.standbys.Path(peer), w.Sessions.Get(peer)
+		if at != nil && s != nil && s.Reach.SinceCalled(w.Now) >= core.FailureInLog { // or it has had the offer
+			w.ReportSign(reset.MemberLost, s, at)
 		}
 	}
-	return w.now-c.knockedMs < pushTimes[1] // then the log has those that have answered
+	return w.Now-c.knockedMs < pushTimes[1] // then the log has those that have answered
 }
 
 // offerTo knocks at a peer of the silent member, now or later. A former standby stays one for a while. If two knocked at once, both would
 // redirect the peer to themselves, and it might stay with the one that the log does not name.
-func (c *Failover) offerTo(s *session, member table.MemberID, o *offer) {
-	w, state := c.w, c.w.root.view.State()
+func (c *Failover) offerTo(s *session.Session, member table.MemberID, o *offer) {
+	w, state := c.w, c.w.View.State()
 	c.reportFailure(s, member)
 	var rec table.Record
-	if w.root.standbyPath(s.id.Address) == nil || !state.PeerKeyless(s.id.Address, &rec) {
+	if w.standbys.Path(s.ID.Address) == nil || !state.PeerKeyless(s.ID.Address, &rec) {
 		return
 	}
-	peer := lost{peer: s.id.Address, v4: w.memberOf(s.id.Address, false) == member, v6: w.memberOf(s.id.Address, true) == member}
+	peer := lost{peer: s.ID.Address, v4: w.MemberOf(s.ID.Address, false) == member, v6: w.MemberOf(s.ID.Address, true) == member}
 	switch {
 	case !peer.v4 && !peer.v6:
-	case w.root.successorFor(state, &rec, peer.v4, peer.v6, member) == w.root.member:
+	case w.Rules.Of(state).Successor(&rec, peer.v4, peer.v6, member) == w.Member:
 		c.knockAsStandby(peer, o)
 	default:
 		o.late = append(o.late, peer)
@@ -104,24 +102,24 @@ func (c *Failover) offerTo(s *session, member table.MemberID, o *offer) {
 }
 
 func (c *Failover) knockAsStandby(peer lost, o *offer) {
-	s, at := c.w.root.sessions.get(peer.peer), c.w.root.standbyPath(peer.peer)
+	s, at := c.w.Sessions.Get(peer.peer), c.w.standbys.Path(peer.peer)
 	if s != nil && at != nil {
 		o.peers = append(o.peers, peer)
-		c.w.root.reportSign(reset.MemberLost, s, at)
+		c.w.ReportSign(reset.MemberLost, s, at)
 	}
 }
 
 // reportFailure reports a client of this member that may also have a path to a failed one. One that this member has just taken may have a
 // path to any member: the one that gets its keepalives would take it back, unless that has failed since.
-func (c *Failover) reportFailure(s *session, failed table.MemberID) {
+func (c *Failover) reportFailure(s *session.Session, failed table.MemberID) {
 	w := c.w
-	isSilent := !c.incarnations[failed].up || !w.around.hears(failed) // a member that has only begun another epoch still relays
-	wasJustTaken := s.claimed.since(w.now) < reset.KeepaliveOverdue+failureInLog
+	isSilent := !c.incarnations[failed].up || !w.Around.Hears(failed) // a member that has only begun another epoch still relays
+	wasJustTaken := s.Claimed.Since(w.Now) < reset.KeepaliveOverdue+core.FailureInLog
 	switch {
-	case s.reach.HasFormer(failed):
-		w.root.reportSign(reset.FormerMemberFailed, s, nil)
+	case s.Reach.HasFormer(failed):
+		w.ReportSign(reset.FormerMemberFailed, s, nil)
 	case isSilent && wasJustTaken:
-		w.root.reportSign(reset.MemberFailedAtArrival, s, nil)
+		w.ReportSign(reset.MemberFailedAtArrival, s, nil)
 	}
 }
 
@@ -135,9 +133,9 @@ func (c *Failover) collectOffered(failure *FailoverReport) {
 	}
 	for _, peer := range o.peers {
 		peer.of, peer.seen = failure, answersStandby
-		if at, _ := c.settledAt(&strandedPeer{lost: peer}); at == c.w.root.member {
+		if at, _ := c.settledAt(&strandedPeer{lost: peer}); at == c.w.Member {
 			failure.Peers++
-			c.w.inc(RescuesBegun)
+			c.w.Inc(RescuesBegun)
 			c.waiting = append(c.waiting, peer)
 		}
 	}

@@ -5,7 +5,10 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -13,46 +16,46 @@ import (
 
 // resetArrived makes a peer drop its dead paths.
 func (c *Failover) resetArrived(o strandedPeer) {
-	s := c.w.root.sessions.get(o.peer)
+	s := c.w.Sessions.Get(o.peer)
 	if s == nil {
 		return
 	}
 	if o.of.Dead != restored {
-		s.reach.NoteFormer(o.of.Dead) // the client may refuse the pins
+		s.Reach.NoteFormer(o.of.Dead) // the client may refuse the pins
 	}
-	c.w.root.reportSign(reset.FailoverArrived, s, nil)
+	c.w.ReportSign(reset.FailoverArrived, s, nil)
 }
 
 // pin redirects a peer that has arrived to this member again, so that the client drops the path to the failed member.
 func (c *Failover) pin(o strandedPeer) {
 	w := c.w
-	s := w.root.sessions.get(o.peer)
-	state := w.root.view.State()
-	if _, ok := state.Member(w.root.member); s == nil || !ok {
+	s := w.Sessions.Get(o.peer)
+	state := w.View.State()
+	if _, ok := state.Member(w.Member); s == nil || !ok {
 		return
 	}
 	var rec table.Record
 	if state.PeerKeyless(o.peer, &rec) {
 		c.countRow(&o, &rec)
 	}
-	if at, ok := attachedAnywhere(state, &rec); ok && at != w.root.member && w.now-o.since > gateReopens {
+	if at, ok := placement.AttachedAnywhere(state, &rec); ok && at != w.Member && w.Now-o.since > gateReopens {
 		return // it has moved on while it accepted no pushes
 	}
 	if o.pinned == 0 && o.row+fsm.RescuePins > fsm.PushesTaken || o.row >= fsm.PushesTaken {
-		o.due = w.now + gateReopens + 1
+		o.due = w.Now + gateReopens + 1
 		c.blocked.push(o)
 		return
 	}
 	for _, v6 := range [2]bool{false, true} {
-		at := s.heardSince(v6, max(o.since, w.now-pathExpiry))
+		at := s.HeardSince(v6, max(o.since, w.Now-session.PathExpiry))
 		if at == nil || o.row >= fsm.PushesTaken {
 			continue
 		}
-		to, ok := w.root.ownEndpoint(at, v6)
+		to, ok := w.OwnEndpoint(at, v6)
 		if !ok {
 			continue
 		}
-		s.main[index(v6)].Store(at) // later redirects must use this socket: on another one the priority starts at the lowest again
+		s.Main[session.Index(v6)].Store(at) // later redirects must use this socket: on another one the priority starts at the lowest again
 		var gone []netip.AddrPort
 		if o.pinned == 0 {
 			gone = c.gone(&o) // the peer may have come by a direct packet, not by a redirect
@@ -62,14 +65,14 @@ func (c *Failover) pin(o strandedPeer) {
 			offered = c.lostFamilies(&o, s, at)
 		}
 		c.selfRedirect(s, at, to, gone, offered)
-		o.last = w.now
+		o.last = w.Now
 		o.row++
 	}
-	o.due = w.now + pinAgain
+	o.due = w.Now + pinAgain
 	if o.pinned++; o.pinned < fsm.RescuePins {
 		c.pinning.push(o)
 	} else {
-		o.since = w.now
+		o.since = w.Now
 		c.settling.push(o)
 	}
 }
@@ -77,13 +80,13 @@ func (c *Failover) pin(o strandedPeer) {
 // pinSettled handles a peer that the log has here before its first push.
 func (c *Failover) pinSettled(o strandedPeer) {
 	w := c.w
-	hasCome := (o.v4 && w.memberOf(o.peer, false) == w.root.member) || (o.v6 && w.memberOf(o.peer, true) == w.root.member)
+	hasCome := (o.v4 && w.MemberOf(o.peer, false) == w.Member) || (o.v6 && w.MemberOf(o.peer, true) == w.Member)
 	if !hasCome || o.seen != answersStandby {
 		c.pinOtherFamily(o)
 		return
 	}
 	c.spend()
-	o.since = w.now - heardHere // it has followed a knock
+	o.since = w.Now - heardHere // it has followed a knock
 	c.pin(o)
 }
 
@@ -91,17 +94,17 @@ func (c *Failover) pinSettled(o strandedPeer) {
 // Otherwise the client prefers that path until it has been silent for 19 s.
 func (c *Failover) pinOtherFamily(o strandedPeer) {
 	w := c.w
-	state, s := w.root.view.State(), w.root.sessions.get(o.peer)
+	state, s := w.View.State(), w.Sessions.Get(o.peer)
 	c.resetArrived(o)
 	var rec table.Record
 	if s == nil || !state.PeerKeyless(o.peer, &rec) || !c.mayPush(&o, &rec) {
 		return
 	}
-	at := s.freshest(!o.v6, w.now)
+	at := s.Freshest(!o.v6, w.Now)
 	if at == nil {
 		return
 	}
-	if to, ok := w.root.ownEndpoint(at, !o.v6); ok {
+	if to, ok := w.OwnEndpoint(at, !o.v6); ok {
 		c.spend()
 		c.selfRedirect(s, at, to, nil, c.lostFamilies(&o, s, at))
 	}
@@ -109,13 +112,13 @@ func (c *Failover) pinOtherFamily(o strandedPeer) {
 
 // lostFamilies returns the endpoint of this member in each family that a peer had at the failed member, and has not used here since. The
 // client would try such a family again only after minutes, and be cut off if the other one broke meanwhile.
-func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoints []netip.AddrPort) {
+func (c *Failover) lostFamilies(o *strandedPeer, s *session.Session, at *session.Path) (endpoints []netip.AddrPort) {
 	for i, had := range [2]bool{o.v4, o.v6} {
 		v6 := i == 1
-		if !had || s.heardSince(v6, o.since) != nil {
+		if !had || s.HeardSince(v6, o.since) != nil {
 			continue
 		}
-		if own, ok := c.w.root.ownEndpoint(at, v6); ok {
+		if own, ok := c.w.OwnEndpoint(at, v6); ok {
 			endpoints = append(endpoints, own)
 		}
 	}
@@ -125,21 +128,21 @@ func (c *Failover) lostFamilies(o *strandedPeer, s *session, at *path) (endpoint
 // selfRedirect redirects a peer to the endpoint that it uses here. That raises the priority of the path by 2, and the client drops paths
 // of lower priority. After a redirect to one of the endpoints in gone, the path starts again with priority 3. The client tries the offered
 // endpoints from all its sockets, and adds them as further paths.
-func (c *Failover) selfRedirect(s *session, at *path, to netip.AddrPort, gone, offered []netip.AddrPort) {
+func (c *Failover) selfRedirect(s *session.Session, at *session.Path, to netip.AddrPort, gone, offered []netip.AddrPort) {
 	var space [6]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
-		paths = append(paths, redirectPath(ep))
+		paths = append(paths, core.RedirectPath(ep))
 	}
-	paths = append(paths, redirectPath(to))
+	paths = append(paths, core.RedirectPath(to))
 	if len(gone) > 0 {
-		paths = append(paths, redirectPath(to))
+		paths = append(paths, core.RedirectPath(to))
 	}
 	for _, endpoint := range offered {
 		paths = append(paths, vl1.DirectPath{Endpoint: endpoint})
 	}
-	c.w.sendRedirect(at.origin, s, paths...)
-	c.w.inc(RescuePins)
+	c.w.SendRedirect(at.Origin, s, paths...)
+	c.w.Inc(RescuePins)
 }
 
 // settle waits until the log has the peer here. Then it reports the priority of the path and the number of pushes, which the next handoff
@@ -151,13 +154,13 @@ func (c *Failover) settle(state *fsm.State, o strandedPeer) {
 	}
 	reported := false
 	for _, v6 := range [2]bool{false, true} {
-		if id, ok := state.Attached(&r, v6); ok && id == c.w.root.member {
-			c.steps = append(c.steps, fsm.Handoff{Address: o.peer, Step: fsm.HandoffRescued, V6: v6, From: id, Epoch: epochOf(&r, v6)})
+		if id, ok := state.Attached(&r, v6); ok && id == c.w.Member {
+			c.steps = append(c.steps, fsm.Handoff{Address: o.peer, Step: fsm.HandoffRescued, V6: v6, From: id, Epoch: placement.EpochOf(&r, v6)})
 			reported = true
 		}
 	}
-	o.due = c.w.now + failoverTick.Milliseconds()
-	if !reported && c.w.now-o.since < settleFor {
+	o.due = c.w.Now + failoverTick.Milliseconds()
+	if !reported && c.w.Now-o.since < core.SettleFor {
 		c.settling.push(o)
 	}
 }

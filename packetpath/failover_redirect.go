@@ -6,7 +6,11 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/handoff"
+	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -16,10 +20,10 @@ func (q *fifo) push(o strandedPeer) { q.all = append(q.all, o) }
 
 // keyFor returns the key for packets to a peer. A standby has it already, and an agreement costs more than all the packets of a push.
 func (c *Failover) keyFor(rec *table.Record) (vl1.Key, error) {
-	if s := c.w.root.sessions.get(rec.Address); s != nil && s.id.Key == rec.Key {
-		return s.key, nil
+	if s := c.w.Sessions.Get(rec.Address); s != nil && s.ID.Key == rec.Key {
+		return s.Key, nil
 	}
-	return c.w.root.self.Agree(&rec.Key)
+	return c.w.Self.Agree(&rec.Key)
 }
 
 // sendDirect sends a direct packet to the endpoint in the log.
@@ -29,12 +33,12 @@ func (c *Failover) sendDirect(o *strandedPeer, rec *table.Record, key *vl1.Key) 
 		if ![2]bool{o.v4, o.v6}[i] {
 			continue
 		}
-		for port := range w.root.portsFor(to) {
-			p := w.packet(o.peer, vl1.VerbNop)
+		for port := range w.PortsFor(to) {
+			p := w.Packet(o.peer, vl1.VerbNop)
 			if o.of.Dead == restored { // the client may have this path already, and would not answer a NOP
-				p = vl1.AppendWhois(w.packet(o.peer, vl1.VerbWhois), w.root.self.Address)
+				p = vl1.AppendWhois(w.Packet(o.peer, vl1.VerbWhois), w.Self.Address)
 			}
-			w.sealWith(origin{addr: to, port: port}, key, vl1.SuiteSalsa, p)
+			w.SealWith(session.Origin{Addr: to, Port: port}, key, vl1.SuiteSalsa, p)
 		}
 	}
 }
@@ -48,19 +52,19 @@ func (c *Failover) mayPush(o *strandedPeer, rec *table.Record) bool {
 
 // countRow updates the number of pushes that the client has had in a row.
 func (c *Failover) countRow(o *strandedPeer, rec *table.Record) {
-	if c.w.now-o.last > gateReopens {
-		o.row = int8(fsm.PushesTaken - fsm.PushRoom(rec, c.w.root.view.State().Seconds()))
+	if c.w.Now-o.last > gateReopens {
+		o.row = int8(fsm.PushesTaken - fsm.PushRoom(rec, c.w.View.State().Seconds()))
 	}
 }
 
 // near returns a path on which a packet of this member reaches the peer now, or nil.
-func (c *Failover) near(o *strandedPeer, try int) *path {
-	if s := c.w.root.sessions.get(o.peer); s != nil && try == 0 {
-		if at := s.route(c.w.now); at != nil && c.w.now-at.heard.Load() < heardHere {
+func (c *Failover) near(o *strandedPeer, try int) *session.Path {
+	if s := c.w.Sessions.Get(o.peer); s != nil && try == 0 {
+		if at := s.Route(c.w.Now); at != nil && c.w.Now-at.Heard.Load() < heardHere {
 			return at
 		}
 	}
-	return c.w.root.standbyPath(o.peer)
+	return c.w.standbys.Path(o.peer)
 }
 
 // gone returns the endpoints of the failed member that the peer may have used, for a redirect that gives them a low priority.
@@ -68,7 +72,7 @@ func (c *Failover) near(o *strandedPeer, try int) *path {
 // The first one stands twice. A client gives it the priority of the path that carries the redirect, plus 2, and that may be high from an
 // earlier visit. The first entry removes that path, so the second one replaces the priority with 3.
 func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
-	state := c.w.root.view.State()
+	state := c.w.View.State()
 	m, ok := state.Member(o.of.Dead)
 	for i, had := range [2]bool{o.v4, o.v6} {
 		if ok && had {
@@ -84,15 +88,15 @@ func (c *Failover) gone(o *strandedPeer) (all []netip.AddrPort) {
 }
 
 // sendPush sends a redirect on the path near, or through another root if near is nil.
-func (c *Failover) sendPush(o *strandedPeer, try int, near *path, via []netip.AddrPort, key *vl1.Key) bool {
+func (c *Failover) sendPush(o *strandedPeer, try int, near *session.Path, via []netip.AddrPort, key *vl1.Key) bool {
 	w := c.w
 	if near != nil {
-		v6 := !near.addr.Addr().Is4()
+		v6 := !near.Addr.Addr().Is4()
 		onlyThisFamily := [2]bool{!v6, v6} // on this path, a second endpoint would make the peer drop the first one
 		p := w.failoverRedirect(o.peer, onlyThisFamily, near, c.gone(o))
 		if p != nil {
 			p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-			w.sealWith(near.origin, key, vl1.SuiteSalsa, p)
+			w.SealWith(near.Origin, key, vl1.SuiteSalsa, p)
 		}
 		return p != nil
 	}
@@ -100,56 +104,56 @@ func (c *Failover) sendPush(o *strandedPeer, try int, near *path, via []netip.Ad
 		return false
 	}
 	to := via[try%len(via)]
-	port, ok := w.root.portFor(to)
+	port, ok := w.PortFor(to)
 	p := w.failoverRedirect(o.peer, [2]bool{o.v4, o.v6}, nil, c.gone(o))
 	if !ok || p == nil {
 		return false
 	}
-	w.sealWith(origin{addr: to, port: port}, key, vl1.SuiteSalsa, p)
+	w.SealWith(session.Origin{Addr: to, Port: port}, key, vl1.SuiteSalsa, p)
 	return true
 }
 
 // failoverRedirect returns a packet that makes a peer use this member. at is the path of the peer here, or nil if there is none and its
 // port is unknown. The packet lists the endpoints in gone first. That gives the paths to them a low priority, so that [Failover.pin]
 // removes them.
-func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *path, gone []netip.AddrPort) vl1.Packet {
-	state := w.root.view.State()
-	self, ok := state.Member(w.root.member)
+func (w *worker) failoverRedirect(peer vl1.Address, families [2]bool, at *session.Path, gone []netip.AddrPort) vl1.Packet {
+	state := w.View.State()
+	self, ok := state.Member(w.Member)
 	if !ok {
 		return nil
 	}
-	var space [3 + 2*maxPorts]vl1.DirectPath
+	var space [3 + 2*placement.MaxPorts]vl1.DirectPath
 	paths := space[:0]
 	for _, ep := range gone {
-		paths = append(paths, redirectPath(ep))
+		paths = append(paths, core.RedirectPath(ep))
 	}
 	for i, had := range families {
 		switch v6 := i == 1; {
 		case !had:
-		case at != nil && at.addr.Addr().Is4() != v6:
-			if to, ok := endpointFor(state, self.ID, v6, w.root.arrivedBy(at)); ok {
-				paths = append(paths, redirectPath(to))
+		case at != nil && at.Addr.Addr().Is4() != v6:
+			if to, ok := placement.EndpointFor(state, self.ID, v6, w.ArrivedBy(at)); ok {
+				paths = append(paths, core.RedirectPath(to))
 			}
 		default:
-			for to := range allPorts(state, self, v6) {
-				paths = append(paths, redirectPath(to))
+			for to := range placement.AllPorts(state, self, v6) {
+				paths = append(paths, core.RedirectPath(to))
 			}
 		}
 	}
 	if len(paths) == len(gone) {
 		return nil
 	}
-	return vl1.AppendPushDirectPaths(w.packet(peer, vl1.VerbPushDirectPaths), paths...)
+	return vl1.AppendPushDirectPaths(w.Packet(peer, vl1.VerbPushDirectPaths), paths...)
 }
 
 // callIfDue repeats the knock or the invitation. First pushes have priority.
 func (c *Failover) callIfDue(o *strandedPeer) {
-	pause := max(callAgain, (c.w.now-o.since)/4)
-	if c.w.now-o.called < pause || len(c.waiting) > 0 || !c.hasBudget() {
+	pause := max(callAgain, (c.w.Now-o.since)/4)
+	if c.w.Now-o.called < pause || len(c.waiting) > 0 || !c.hasBudget() {
 		return
 	}
 	var rec table.Record
-	if !c.w.root.view.Peer(o.peer, &rec) {
+	if !c.w.View.Peer(o.peer, &rec) {
 		return
 	}
 	if key, err := c.keyFor(&rec); err == nil {
@@ -159,28 +163,28 @@ func (c *Failover) callIfDue(o *strandedPeer) {
 }
 
 // call makes a peer contact this member without a redirect: by a knock on the path near, or by an invitation if near is nil.
-func (c *Failover) call(o *strandedPeer, near *path, key *vl1.Key) {
+func (c *Failover) call(o *strandedPeer, near *session.Path, key *vl1.Key) {
 	w := c.w
 	again := o.called != 0
-	o.called = w.now
-	s := w.root.sessions.get(o.peer)
+	o.called = w.Now
+	s := w.Sessions.Get(o.peer)
 	if near != nil && s != nil {
-		w.root.reportSign(reset.Failover, s, near)
+		w.ReportSign(reset.Failover, s, near)
 		if !again {
 			return
 		}
 	}
-	if self, ok := w.root.view.State().Member(w.root.member); !ok || !w.around.hasOtherRoot() || self.Draining() {
+	if self, ok := w.View.State().Member(w.Member); !ok || !w.Around.HasOtherRoot() || self.Draining() {
 		return
 	}
 	if s != nil {
-		w.endStandby(s) // neither a standby nor a member that probes answers the ECHO
-		s.cancelProbes()
+		w.standbys.Resign(s) // neither a standby nor a member that probes answers the ECHO
+		handoff.CancelProbes(s)
 	}
 	for i, had := range [2]bool{o.v4, o.v6} {
 		v6 := i == 1
-		if had && s != nil && s.heardSince(v6, w.now-heardHere) == nil {
-			s.forget(v6) // on a confirmed path its ECHO would get an answer, and it would learn the path without its latency
+		if had && s != nil && s.HeardSince(v6, w.Now-heardHere) == nil {
+			s.Forget(v6) // on a confirmed path its ECHO would get an answer, and it would learn the path without its latency
 		}
 		if had {
 			w.invite(o.peer, key, v6, 0)

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/placement"
 )
 
 // After a restore, all peers are stranded: in the log they belong to members of the previous epoch. Some clients use an address that now
@@ -46,7 +47,7 @@ type successor struct {
 func successorsOf(state *fsm.State) (all successors) {
 	for i := range state.Members {
 		m := &state.Members[i]
-		h := successor{m.ID, m.Up, [2]uint64{m.PlanetOf(false), m.PlanetOf(true)}, state.Peers > successorTakes}
+		h := successor{m.ID, m.Up, [2]uint64{m.PlanetOf(false), m.PlanetOf(true)}, state.Peers > placement.SuccessorTakes}
 		if m.Status == fsm.StatusUp && !m.Draining() && h.planet != [2]uint64{} {
 			all = append(all, h)
 		}
@@ -63,7 +64,7 @@ func (all successors) of(rec *table.Record, v4, v6 bool) (found table.MemberID, 
 	for i := range all {
 		h := &all[i]
 		for family, has := range [2]bool{v4, v6} {
-			since, lot := h.planet[family], lotOf(rec.Address, h.id)
+			since, lot := h.planet[family], placement.LotOf(rec.Address, h.id)
 			switch {
 			case !has || since == 0: // the peer cannot use it in this family
 			case rec.Planet != 0 && rec.Planet < since:
@@ -79,8 +80,8 @@ func (all successors) of(rec *table.Record, v4, v6 bool) (found table.MemberID, 
 // inherit takes this member's share of the peers of the previous epoch. It does so again whenever the successors change.
 func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 	began := state.Cluster.Epoch.Began()
-	self, ok := state.Member(c.w.root.member)
-	if began == 0 || c.w.now-began > inheritFor || !ok || self.Status != fsm.StatusUp || state.Settings.RescueRate == 0 {
+	self, ok := state.Member(c.w.Member)
+	if began == 0 || c.w.Now-began > inheritFor || !ok || self.Status != fsm.StatusUp || state.Settings.RescueRate == 0 {
 		return
 	}
 	now := successorsOf(state)
@@ -113,7 +114,7 @@ func (c *Failover) inherit(ctx context.Context, state *fsm.State) {
 	})
 	of.Peers += found
 	c.sortWaiting()
-	c.w.add(RescuesBegun, found)
+	c.w.Add(RescuesBegun, found)
 }
 
 // restoreReport returns the report of the last restore.
@@ -129,15 +130,15 @@ func (c *Failover) restoreReport(began int64) *FailoverReport {
 // eachStranded calls f for the peers of the previous epoch that are this member's share and have not returned.
 func (c *Failover) eachStranded(ctx context.Context, state *fsm.State, f func(lost)) {
 	before := state.RestoredSeconds()
-	scanPeers(ctx, state, func(r *table.Record) {
+	placement.ScanPeers(ctx, state, func(r *table.Record) {
 		o := lost{peer: r.Address, seen: r.LastSeen, v4: r.V4.IsValid(), v6: r.V6.IsValid()}
 		if r.LastSeen > before {
 			return
 		}
-		if to, _ := c.successors.of(r, o.v4, o.v6); to != c.w.root.member {
+		if to, _ := c.successors.of(r, o.v4, o.v6); to != c.w.Member {
 			return
 		}
-		if _, ok := attachedAnywhere(state, r); !ok {
+		if _, ok := placement.AttachedAnywhere(state, r); !ok {
 			f(o)
 		}
 	})

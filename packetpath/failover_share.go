@@ -8,7 +8,9 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -21,15 +23,15 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 	}
 	for id, was := range c.incarnations {
 		m, isMember := state.Member(id)
-		if isMember && id != c.w.root.member && was.hasJustClosed(incarnationOf(state, m)) {
+		if isMember && id != c.w.Member && was.hasJustClosed(incarnationOf(state, m)) {
 			c.sweepStrays()
 		}
 		switch {
-		case !was.up || id == c.w.root.member || state.Settings.RescueRate == 0:
+		case !was.up || id == c.w.Member || state.Settings.RescueRate == 0:
 		case !isMember || m.Status == fsm.StatusDown || m.Epoch != was.epoch && state.Unreached(m) != 0:
-			c.ended = append(c.ended, ended{id, was.epoch, c.w.now})
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.Now})
 		case m.Epoch != was.epoch:
-			c.ended = append(c.ended, ended{id, was.epoch, c.w.now + returnWithin})
+			c.ended = append(c.ended, ended{id, was.epoch, c.w.Now + returnWithin})
 		}
 	}
 	c.incarnations = make(map[table.MemberID]incarnation, len(state.Members))
@@ -37,21 +39,21 @@ func (c *Failover) watch(ctx context.Context, state *fsm.State) {
 		m := &state.Members[i]
 		c.incarnations[m.ID] = incarnationOf(state, m)
 	}
-	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.now-r.At > reportFor })
+	c.failures = slices.DeleteFunc(c.failures, func(r *FailoverReport) bool { return c.w.Now-r.At > reportFor })
 	known := len(c.failures)
 	c.ended = slices.DeleteFunc(c.ended, func(e ended) bool {
-		if e.due <= c.w.now {
-			c.failures = append(c.failures, &FailoverReport{Dead: e.member, Epoch: e.epoch, At: c.w.now})
+		if e.due <= c.w.Now {
+			c.failures = append(c.failures, &FailoverReport{Dead: e.member, Epoch: e.epoch, At: c.w.Now})
 		}
-		return e.due <= c.w.now
+		return e.due <= c.w.Now
 	})
 	if len(c.failures) == known {
 		return
 	}
 	for _, failure := range c.failures[known:] {
 		c.collectOffered(failure)
-		for shard := range sessionShards {
-			c.w.root.sessions.each(shard, func(s *session) { c.reportFailure(s, failure.Dead) })
+		for shard := range session.Shards {
+			c.w.Sessions.Each(shard, func(s *session.Session) { c.reportFailure(s, failure.Dead) })
 		}
 	}
 	c.collect(ctx, state)
@@ -83,11 +85,11 @@ func (was incarnation) hasJustClosed(now incarnation) bool {
 // sweepStrays resets the clients of this member whose keepalives do not come here. They may relay through a closed endpoint of another member,
 // and no failover would move them, because the log has them here.
 func (c *Failover) sweepStrays() {
-	if c.w.now-c.sweptMs < reset.CallTakes {
+	if c.w.Now-c.sweptMs < reset.CallTakes {
 		return // the end of the epoch follows the verdict
 	}
-	c.sweptMs = c.w.now
-	c.w.root.resets.AddSweep(reset.EndpointClosed)
+	c.sweptMs = c.w.Now
+	c.w.Resets.AddSweep(reset.EndpointClosed)
 }
 
 // collect takes this member's share of the peers of all members that failed recently. That includes peers that were still failing over to
@@ -95,21 +97,21 @@ func (c *Failover) sweepStrays() {
 func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 	// The record of an active peer is updated at least once per keep-alive. A peer with an older record is offline.
 	oldest := state.Seconds() - min(state.Seconds(), uint32(2*state.Settings.KeepAlive/time.Second))
-	root, awaited, arrived := c.w.root, c.awaited(), c.arrivedAfter()
+	awaited, arrived := c.awaited(), c.arrivedAfter()
 	found := 0
 	var crowd []vl1.Address
-	scanPeers(ctx, state, func(r *table.Record) {
+	placement.ScanPeers(ctx, state, func(r *table.Record) {
 		o := c.lostPeer(r)
 		if o.of == nil || r.LastSeen < oldest || awaited[r.Address] || o.of.sameFailure(arrived[r.Address]) {
 			return
 		}
-		at, _ := attachedAnywhere(state, r) // the member that has its other address family
-		o.late = at == 0 && root.successorFor(state, r, o.v4, o.v6, o.of.Dead) != root.member
-		if at == root.member || at == 0 && (!o.late || root.standbyPath(r.Address) != nil) {
+		at, _ := placement.AttachedAnywhere(state, r) // the member that has its other address family
+		o.late = at == 0 && c.w.Rules.Of(state).Successor(r, o.v4, o.v6, o.of.Dead) != c.w.Member
+		if at == c.w.Member || at == 0 && (!o.late || c.w.standbys.Path(r.Address) != nil) {
 			if o.late { // its successor reports it
 				o.of = &FailoverReport{Dead: o.of.Dead, Epoch: o.of.Epoch, At: o.of.At}
 			}
-			if root.standbyPath(r.Address) != nil {
+			if c.w.standbys.Path(r.Address) != nil {
 				o.seen = answersStandby
 			}
 			if o.seen == answersStandby && at == 0 && !o.late {
@@ -125,14 +127,7 @@ func (c *Failover) collect(ctx context.Context, state *fsm.State) {
 		c.crowd = append(c.crowd, crowd...)
 	}
 	c.sortWaiting()
-	c.w.add(RescuesBegun, found)
-}
-
-// scanPeers calls f for all peers in the log, or until ctx ends.
-func scanPeers(ctx context.Context, state *fsm.State, f func(*table.Record)) {
-	for cursor, done := uint64(0), false; !done && ctx.Err() == nil; {
-		cursor, done = state.Table().Scan(cursor, recordsPerScan, f)
-	}
+	c.w.Add(RescuesBegun, found)
 }
 
 func (c *Failover) sortWaiting() {
@@ -171,7 +166,7 @@ func (c *Failover) arrivedAfter() map[vl1.Address]*FailoverReport {
 func (c *Failover) lostPeer(r *table.Record) lost {
 	o := lost{peer: r.Address, seen: r.LastSeen}
 	for _, d := range c.failures {
-		if d.Dead == restored || c.w.now-d.At > failoverGiveUp {
+		if d.Dead == restored || c.w.Now-d.At > failoverGiveUp {
 			continue
 		}
 		if r.V4.IsValid() && r.V4Member == d.Dead && r.V4Epoch == d.Epoch {
@@ -182,14 +177,4 @@ func (c *Failover) lostPeer(r *table.Record) lost {
 		}
 	}
 	return o
-}
-
-// attachedAnywhere returns the member that has a peer in either family, 0: none.
-func attachedAnywhere(state *fsm.State, r *table.Record) (table.MemberID, bool) {
-	for _, v6 := range [2]bool{false, true} {
-		if at, ok := state.Attached(r, v6); ok {
-			return at, true
-		}
-	}
-	return 0, false
 }

@@ -2,10 +2,9 @@ package packetpath
 
 import (
 	"context"
-	"net/netip"
-	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -20,20 +19,20 @@ type NetworkServices interface {
 }
 
 // SetServices makes the root a member of networks. Call it before [Root.Run], which runs the services, too.
-func (r *Root) SetServices(s NetworkServices) { r.services = s }
+func (r *Root) SetServices(s NetworkServices) { r.services, r.groups.HasServices = s, s != nil }
 
 // ReturnPath is where a packet came from. Replies need it if the device reaches this root only through another root.
 type ReturnPath struct {
-	from    origin
+	from    session.Origin
 	relayed bool
 }
 
-func (w *worker) toServices(s *session, at *path, p vl1.Packet, from origin) {
-	if w.root.services == nil || at != nil && !at.confirmed.Load() {
-		w.inc(Ignored)
+func (w *worker) toServices(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
+	if w.root.services == nil || at != nil && !at.Confirmed.Load() {
+		w.Inc(Ignored)
 		return
 	}
-	w.root.services.Received(s.id, ReturnPath{from, at == nil}, p.Verb(), p.Payload())
+	w.root.services.Received(s.ID, ReturnPath{from, at == nil}, p.Verb(), p.Payload())
 }
 
 // ToDevice sends a packet of the root to a device: on its path, through the member that serves it, or else along back. It returns false if there
@@ -41,51 +40,35 @@ func (w *worker) toServices(s *session, at *path, p vl1.Packet, from origin) {
 func (m *Messenger) ToDevice(device *vl1.Identity, back ReturnPath, verb vl1.Verb, payload []byte) bool {
 	w := m.w
 	w.begin()
-	if w.root.fenced.Load() {
+	if w.Fenced.Load() {
 		return false
 	}
 	if u := w.root.upstreamOf(device.Address); u != nil {
-		return u.Answer(Wire{w}, append(w.packet(device.Address, verb), payload...), Origin{back.from})
+		return u.Answer(Wire{w}, append(w.Packet(device.Address, verb), payload...), Origin{back.from})
 	}
-	s := w.root.sessions.get(device.Address)
-	if to, other := w.elsewhere(device.Address, s); other {
+	s := w.Sessions.Get(device.Address)
+	if to, other := w.Elsewhere(device.Address, s); other {
 		c := contact{device: *device}
-		if s != nil && s.id == *device {
-			c.key = s.key
+		if s != nil && s.ID == *device {
+			c.key = s.Key
 		} else if !m.agree(&c) {
 			return false
 		}
-		return w.sendAcross(to, &c.key, w.suiteFor(s), append(w.packet(device.Address, verb), payload...))
+		return w.sendAcross(to, &c.key, w.SuiteFor(s), append(w.Packet(device.Address, verb), payload...))
 	}
 	if s == nil {
 		return false
 	}
 	if verb == vl1.VerbNetworkCredentials {
-		if s.shown(w.now) {
+		if s.Shown(w.Now) {
 			return false
 		}
-		s.told.Store(uint32(w.now))
+		s.Told.Store(uint32(w.Now))
 	}
-	if at := s.route(w.now); at != nil {
-		return m.sendUnasked(s, at, append(w.packet(device.Address, verb), payload...))
+	if at := s.Route(w.Now); at != nil {
+		return m.sendUnasked(s, at, append(w.Packet(device.Address, verb), payload...))
 	}
-	return back.relayed && w.fromRoot(back.from) && w.seal(back.from, s, append(w.packet(device.Address, verb), payload...)) != 0
-}
-
-// fromRoot reports whether an endpoint belongs to another root of the planet. Only those are trusted as relays, because anyone can replay a
-// packet.
-func (w *worker) fromRoot(at origin) bool {
-	planet := w.root.view.State().Planet
-	if planet == nil {
-		return false
-	}
-	for i := range planet.World.Roots {
-		r := &planet.World.Roots[i]
-		if r.Identity != w.root.self.Identity && slices.ContainsFunc(r.Endpoints, func(e netip.AddrPort) bool { return e.Addr() == at.addr.Addr() }) {
-			return true
-		}
-	}
-	return false
+	return back.relayed && w.FromRoot(back.from) && w.Seal(back.from, s, append(w.Packet(device.Address, verb), payload...)) != 0
 }
 
 // maxAgreed limits how many keys a messenger caches for devices of other members.
@@ -98,7 +81,7 @@ func (m *Messenger) agree(c *contact) bool {
 		return true
 	}
 	var err error
-	if c.key, err = m.w.root.self.Agree(&c.device.Key); err != nil {
+	if c.key, err = m.w.Self.Agree(&c.device.Key); err != nil {
 		return false
 	}
 	if m.agreed == nil || len(m.agreed) >= maxAgreed {
@@ -110,5 +93,5 @@ func (m *Messenger) agree(c *contact) bool {
 
 // Member sends up to 10 KiB to the services of another member. It may get lost.
 func (m *Messenger) Member(to table.MemberID, b []byte) bool {
-	return m.w.link != nil && m.w.link.Send(uint16(to), 0, b) == nil
+	return m.w.Link != nil && m.w.Link.Send(uint16(to), 0, b) == nil
 }

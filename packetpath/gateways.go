@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -44,26 +46,24 @@ func (w *worker) noteAddresses(device vl1.Address, p vl1.Packet) {
 func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	w := m.w
 	w.begin()
-	s := w.root.sessionOrParked(device)
-	if s == nil || w.root.fenced.Load() {
+	s := w.standbys.SessionOrParked(device)
+	if s == nil || w.Fenced.Load() {
 		return false
 	}
-	s.marks.set(markKeepsStandby, true)
-	if sb := s.standby.Load(); sb != nil && !sb.reachesPeer() && w.now-sb.asked.Load() >= proveEvery {
-		w.askToOpen(s, sb) // keepStandbyOpen would not, because probes keep the path from getting cold
-	}
-	if at := w.root.standbyPath(device); at != nil {
-		w.echoAsRelayed(s, at)
+	s.Marks.Set(session.MarkKeepsStandby, true)
+	w.standbys.RegainPath(s)
+	if at := w.standbys.Path(device); at != nil {
+		w.EchoAsRelayed(s, at)
 		return true
 	}
-	if _, other := w.elsewhere(device, s); other {
+	if _, other := w.Elsewhere(device, s); other {
 		return false
 	}
 	for _, v6 := range [2]bool{false, true} {
-		if at := live(s.family(v6), w.now); at != nil && !s.away(at.addr.Addr(), w.now) {
-			p := w.challengePacket(s)
+		if at := session.Live(s.Family(v6), w.Now); at != nil && !s.Away(at.Addr.Addr(), w.Now) {
+			p := w.ChallengePacket(s)
 			p.SetHops(1)
-			w.seal(at.origin, s, p)
+			w.Seal(at.Origin, s, p)
 			sent = true
 		}
 	}
@@ -74,30 +74,28 @@ func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 func (m *Messenger) RenewStandby(device vl1.Address) {
 	w := m.w
 	w.begin()
-	if s := w.root.sessions.get(device); s != nil {
-		w.notifyStandby(s, s.route(w.now), kindStandbyAgain)
+	if s := w.Sessions.Get(device); s != nil {
+		w.standbys.Tell(s, s.Route(w.Now), core.KindStandbyAgain)
 	}
 }
 
 // Silence returns the time since the last authentic packet of a device at this member. It returns false if there was none.
 func (r *Root) Silence(device vl1.Address) (time.Duration, bool) {
-	if s := r.sessions.get(device); s != nil {
-		return time.Duration(r.clock()-s.heard.Load()) * time.Millisecond, true
+	if s := r.shared.Sessions.Get(device); s != nil {
+		return time.Duration(r.shared.Clock()-s.Heard.Load()) * time.Millisecond, true
 	}
-	if p := r.parked.get(device); p != nil {
-		return time.Duration(msSince(&p.heard, r.clock())) * time.Millisecond, true
-	}
-	return 0, false
+	ms, isParked := r.standbys.ParkedSilence(device)
+	return time.Duration(ms) * time.Millisecond, isParked
 }
 
 // HeardLately returns up to n devices that were not silent for longer than a keep-alive takes.
 func (r *Root) HeardLately(n int) (devices []vl1.Address) {
-	now, seen := r.clock(), 0
-	for shard := 0; shard < sessionShards && len(devices) < n && seen < rollScan; shard++ {
-		r.sessions.each(shard, func(s *session) {
+	now, seen := r.shared.Clock(), 0
+	for shard := 0; shard < session.Shards && len(devices) < n && seen < rollScan; shard++ {
+		r.shared.Sessions.Each(shard, func(s *session.Session) {
 			seen++
-			if len(devices) < n && now-s.heard.Load() < rollFresh && !s.isProbe() {
-				devices = append(devices, s.id.Address)
+			if len(devices) < n && now-s.Heard.Load() < rollFresh && !s.IsProbe() {
+				devices = append(devices, s.ID.Address)
 			}
 		})
 	}

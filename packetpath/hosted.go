@@ -5,6 +5,10 @@ import (
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -33,10 +37,10 @@ type contact struct {
 	hosted Hosted
 	device vl1.Identity
 	key    vl1.Key
-	rate   Bucket       // packets from the device
-	used   atomic.Int64 // ms
-	free   atomic.Bool  // it has no path to the previous host of the identity
-	root   atomic.Bool  // it is another root of the planet
+	rate   limiter.Bucket // packets from the device
+	used   atomic.Int64   // ms
+	free   atomic.Bool    // it has no path to the previous host of the identity
+	root   atomic.Bool    // it is another root of the planet
 }
 
 const (
@@ -92,9 +96,9 @@ func (w *worker) contactOf(hosted vl1.Address, device vl1.Identity) *contact {
 	if h == nil {
 		return nil
 	}
-	c := h.contact(hosted, device.Address, w.now)
+	c := h.contact(hosted, device.Address, w.Now)
 	if c == nil || c.device != device {
-		if c = h.agree(hosted, device, w.now); c != nil {
+		if c = h.agree(hosted, device, w.Now); c != nil {
 			h.keep(c)
 		}
 	}
@@ -125,7 +129,7 @@ func (w *worker) forgetContacts() {
 	}
 	h.keys.Range(func(k, v any) bool {
 		c := v.(*contact)
-		if id, ok := w.identity(c.device.Address); w.now-c.used.Load() > contactExpiry || !h.has(c.hosted.Address) || ok && id != c.device {
+		if id, ok := w.identity(c.device.Address); w.Now-c.used.Load() > contactExpiry || !h.has(c.hosted.Address) || ok && id != c.device {
 			h.keys.Delete(k)
 		}
 		return true
@@ -136,8 +140,8 @@ func (w *worker) forgetContacts() {
 // these controllers. Every member does this at every endpoint, so no single failure matters. The HELLO has no planet, so rootd does not
 // treat the identity as a client. It announces a version whose clients use a single path.
 func (w *worker) announceToRoots() {
-	r, state := w.root, w.root.view.State()
-	if state.Planet == nil || r.fenced.Load() {
+	r, state := w.root, w.View.State()
+	if state.Planet == nil || w.Fenced.Load() {
 		return
 	}
 	var hosted map[vl1.Address]Hosted
@@ -146,15 +150,15 @@ func (w *worker) announceToRoots() {
 	}
 	for i := range state.Planet.World.Roots {
 		other := &state.Planet.World.Roots[i]
-		if other.Identity == r.self.Identity {
+		if other.Identity == w.Self.Identity {
 			continue
 		}
 		if u := r.upstream.Load(); u != nil && (*u).IsRoot(other.Identity.Address) {
 			continue // only one member speaks to it
 		}
 		if !state.Networks.Empty() {
-			if key, err := r.self.Agree(&other.Identity.Key); err == nil {
-				w.announce(&r.self.Identity, &key, other)
+			if key, err := w.Self.Agree(&other.Identity.Key); err == nil {
+				w.announce(&w.Self.Identity, &key, other)
 			}
 		}
 		for a := range hosted {
@@ -167,34 +171,34 @@ func (w *worker) announceToRoots() {
 }
 
 func (w *worker) announce(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
-	major, minor, revision := byte(settled>>24), byte(settled>>16), uint16(settled)
-	mine := shareOf(w.root.view.State(), w.root.member)
+	major, minor, revision := byte(session.SettledVersion>>24), byte(session.SettledVersion>>16), uint16(session.SettledVersion)
+	mine := placement.ShareOf(w.View.State(), w.Member)
 	var places [2]int // by family
 	for _, to := range other.Endpoints {
-		place := places[family(to.Addr())]
-		places[family(to.Addr())]++
-		port, ok := w.root.portFor(to)
-		if !ok || !mine.has(place) && !mine.has(place+1) { // two members, because a link may be down
+		place := places[session.Family(to.Addr())]
+		places[session.Family(to.Addr())]++
+		port, ok := w.PortFor(to)
+		if !ok || !mine.Has(place) && !mine.Has(place+1) { // two members, because a link may be down
 			continue
 		}
-		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.now), Identity: *id, SentTo: to}
-		p := vl1.AppendHello(w.packetFrom(id.Address, other.Identity.Address, vl1.VerbHello), &hello, key)
-		w.sealWith(origin{addr: to, port: port}, key, vl1.SuitePoly1305, p)
+		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.Now), Identity: *id, SentTo: to}
+		p := vl1.AppendHello(w.PacketFrom(id.Address, other.Identity.Address, vl1.VerbHello), &hello, key)
+		w.SealWith(session.Origin{Addr: to, Port: port}, key, vl1.SuitePoly1305, p)
 	}
 }
 
 // toHosted handles a whole packet to a hosted identity.
-func (w *worker) toHosted(p vl1.Packet, from origin) {
+func (w *worker) toHosted(p vl1.Packet, from session.Origin) {
 	r := w.root
 	h := r.hosting.Load()
 	if h == nil || !h.has(p.Dest()) {
 		return // removed a moment ago
 	}
-	c := h.contact(p.Dest(), p.Source(), w.now)
+	c := h.contact(p.Dest(), p.Source(), w.Now)
 	if c == nil && !w.queued {
-		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) {
-			w.inc(KnownLimited)
-			w.limitedAt(LimitRekeys, from)
+		if !r.rekeys.Take(from.Addr.Addr(), w.Now, 1) {
+			w.Inc(KnownLimited)
+			w.LimitedAt(LimitRekeys, from)
 			return
 		}
 		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
@@ -204,26 +208,26 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	if !known {
 		id, ok := w.identity(p.Source())
 		if !ok { // devices send a HELLO to the root first
-			w.inc(UnknownPeer)
+			w.Inc(UnknownPeer)
 			return
 		}
-		if c = h.agree(p.Dest(), id, w.now); c == nil {
+		if c = h.agree(p.Dest(), id, w.Now); c == nil {
 			return
 		}
 	}
 	if p.Extended() {
 		var err error
 		if p, err = vl1.DearmorExtended(p, c.hosted.SecretIdentity); err != nil {
-			w.inc(BadMAC)
+			w.Inc(BadMAC)
 			return
 		}
 	}
 	if p.Suite() == vl1.SuitePoly1305 && p.Verb() != vl1.VerbHello {
-		w.inc(SuiteRefused)
+		w.Inc(SuiteRefused)
 		return
 	}
 	if vl1.Dearmor(p, &c.key) != nil {
-		w.inc(BadMAC)
+		w.Inc(BadMAC)
 		return
 	}
 	if !known {
@@ -233,25 +237,25 @@ func (w *worker) toHosted(p vl1.Packet, from origin) {
 	if p.Compressed() {
 		var err error
 		if p, err = vl1.Decompress(p, w.plain); err != nil {
-			w.inc(BadPacket)
+			w.Inc(BadPacket)
 			return
 		}
 	}
 	// Clients send multicast requests to their controller, too. Those have their own limits, and must not displace other requests.
 	isMulticast := p.Verb() == vl1.VerbMulticastGather || p.Verb() == vl1.VerbMulticastLike
-	if !isMulticast && !c.rate.Take(w.now, 1, configRate, configBurst) {
-		w.inc(ConfigLimited)
-		w.limitedAt(LimitConfigRequests, from)
+	if !isMulticast && !c.rate.Take(w.Now, 1, configRate, configBurst) {
+		w.Inc(ConfigLimited)
+		w.LimitedAt(LimitConfigRequests, from)
 		return
 	}
 	w.hostedVerb(c, p, from)
 }
 
 // hostedVerb handles the verbs that clients send to a controller. It ignores the others, which are for devices that exchange frames.
-func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
-	s := w.root.sessions.get(c.device.Address)
-	if c.root.Load() || s != nil && p.Hops() == 0 && s.confirmedAt(from) {
-		w.budget = unlimited
+func (w *worker) hostedVerb(c *contact, p vl1.Packet, from session.Origin) {
+	s := w.Sessions.Get(c.device.Address)
+	if c.root.Load() || s != nil && p.Hops() == 0 && s.ConfirmedAt(from) {
+		w.Budget = core.Unlimited
 	}
 	if w.takenByWatcher(c.device.Address, p) {
 		return
@@ -260,14 +264,14 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 	case vl1.VerbHello:
 		var h vl1.Hello
 		if vl1.DecodeHello(p, &c.key, &h) != nil || h.Identity != c.device {
-			w.inc(BadPacket)
+			w.Inc(BadPacket)
 			return
 		}
-		ok := w.okHello(h.Protocol, h.Clock, from.addr)
-		w.reply(c, from, vl1.AppendOKHello(w.packetFrom(c.hosted.Address, c.device.Address, vl1.VerbOK), p.ID(), &ok))
+		ok := w.okHello(h.Protocol, h.Clock, from.Addr)
+		w.reply(c, from, vl1.AppendOKHello(w.PacketFrom(c.hosted.Address, c.device.Address, vl1.VerbOK), p.ID(), &ok))
 	case vl1.VerbEcho:
 		payload := p.Payload()
-		w.reply(c, from, vl1.AppendOKEcho(w.packetFrom(c.hosted.Address, c.device.Address, vl1.VerbOK), p.ID(), payload[:min(len(payload), maxEcho)]))
+		w.reply(c, from, vl1.AppendOKEcho(w.PacketFrom(c.hosted.Address, c.device.Address, vl1.VerbOK), p.ID(), payload[:min(len(payload), maxEcho)]))
 	case vl1.VerbNetworkConfigRequest:
 		w.ask(p, &NetworkRequest{Device: c.device, Controller: c.hosted.Address, to: c, session: s, from: from})
 	case vl1.VerbOK:
@@ -276,81 +280,75 @@ func (w *worker) hostedVerb(c *contact, p vl1.Packet, from origin) {
 		w.presented(c.device.Address, p)
 	case vl1.VerbMulticastLike:
 		if s != nil {
-			w.like(s.id.Address, p)
+			w.groups.Like(s.ID.Address, p)
 		}
 	case vl1.VerbMulticastGather: // clients take the answer from the root, too
 		if s != nil {
-			w.gather(s, p, from)
+			w.groups.Gather(s, p, from)
 		}
 	default:
-		w.inc(Ignored)
+		w.Inc(Ignored)
 	}
 }
 
-// confirmedAt reports whether the peer has proved that it receives at an origin.
-func (s *session) confirmedAt(from origin) bool {
-	p := s.pathFrom(from)
-	return p != nil && p.confirmed.Load()
-}
-
 // reply sends a packet of a hosted identity to where the current packet came from, or else on a confirmed path of the device.
-func (w *worker) reply(c *contact, from origin, p vl1.Packet) bool {
-	s := w.root.sessions.get(c.device.Address)
-	if w.budget == unlimited {
+func (w *worker) reply(c *contact, from session.Origin, p vl1.Packet) bool {
+	s := w.Sessions.Get(c.device.Address)
+	if w.Budget == core.Unlimited {
 		w.sealHosted(c, s, from, p)
 		return true
 	}
 	if w.sendToDevice(c, s, p) {
 		return true
 	}
-	if len(p) > w.budget {
-		w.inc(UnconfirmedWithheld)
+	if len(p) > w.Budget {
+		w.Inc(UnconfirmedWithheld)
 		return false
 	}
-	w.budget -= len(p)
+	w.Budget -= len(p)
 	w.sealHosted(c, s, from, p)
 	return true
 }
 
 // sendToDevice sends a packet of a hosted identity to a device that any member serves. s is its session here, or nil.
-func (w *worker) sendToDevice(c *contact, s *session, p vl1.Packet) bool {
-	if m, other := w.elsewhere(c.device.Address, s); other {
-		return w.sendAcross(m, &c.key, w.suiteFor(s), p)
+func (w *worker) sendToDevice(c *contact, s *session.Session, p vl1.Packet) bool {
+	if m, other := w.Elsewhere(c.device.Address, s); other {
+		return w.sendAcross(m, &c.key, w.SuiteFor(s), p)
 	}
 	if s == nil {
 		return false
 	}
-	at := s.route(w.now)
+	at := s.Route(w.Now)
 	if at == nil {
 		return false
 	}
-	w.sealHosted(c, s, at.origin, p)
+	w.sealHosted(c, s, at.Origin, p)
 	return true
 }
 
 // dropOldPath makes a device drop its path to the previous host of an identity. Otherwise it would send its requests there for up to four
 // minutes. The redirect names this member, which relays for the device anyway. The device later drops that path too, and then sends its
 // packets to the root.
-func (w *worker) dropOldPath(c *contact, at *path) {
-	if w.now-c.hosted.Since > oldPaths || c.free.Swap(true) {
+func (w *worker) dropOldPath(c *contact, at *session.Path) {
+	if w.Now-c.hosted.Since > oldPaths || c.free.Swap(true) {
 		return
 	}
-	if to, ok := w.root.ownEndpoint(at, at.addr.Addr().Is6()); ok {
-		p := w.packetFrom(c.hosted.Address, c.device.Address, vl1.VerbPushDirectPaths)
-		w.sealHosted(c, nil, at.origin, vl1.AppendPushDirectPaths(p, redirectPath(to)))
+	if to, ok := w.OwnEndpoint(at, at.Addr.Addr().Is6()); ok {
+		p := w.PacketFrom(c.hosted.Address, c.device.Address, vl1.VerbPushDirectPaths)
+		w.sealHosted(c, nil, at.Origin, vl1.AppendPushDirectPaths(p, core.RedirectPath(to)))
 	}
 }
 
-func (w *worker) sealHosted(c *contact, s *session, to origin, p vl1.Packet) {
+func (w *worker) sealHosted(c *contact, s *session.Session, to session.Origin, p vl1.Packet) {
 	p.SetHops(1)
-	w.sealWith(to, &c.key, w.suiteFor(s), p)
+	w.SealWith(to, &c.key, w.SuiteFor(s), p)
 }
 
 // sendAcross sends the packet through the member that has the device, which relays it like any other.
 func (w *worker) sendAcross(to table.MemberID, key *vl1.Key, suite vl1.Suite, p vl1.Packet) (sent bool) {
 	device := p.Dest()
 	p.SetHops(1)
-	size := datagramSize(p, true)
+	size := core.DatagramSize(p, true)
 	p.SetFragmented(len(p) > size)
 	vl1.Armor(p, key, suite)
 	// Packets of this root need fewer than the seven fragments that are allowed.

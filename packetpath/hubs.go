@@ -5,7 +5,9 @@ import (
 	"sync"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -26,7 +28,7 @@ const (
 
 const (
 	// smallNetwork is the number of devices up to which a reset of all of them stands in for a list of partners that was lost.
-	smallNetwork    = 4 * maxPartners
+	smallNetwork    = 4 * session.MaxPartners
 	hubUsersPerTick = 1_000
 )
 
@@ -58,7 +60,7 @@ func hubKindOf(n *network.Entry, d *network.Device, hasManyPartners, hasLostPart
 type hubs struct {
 	mu     sync.Mutex // guards the rest
 	passes []hubPass
-	limits map[hubKey]*Bucket
+	limits map[hubKey]*limiter.Bucket
 }
 
 type hubKey struct {
@@ -70,37 +72,37 @@ type hubKey struct {
 type hubPass struct {
 	hubKey
 	askedMs   int64
-	isAllowed bool                         // by its limit
-	next      vl1.Address                  // the first device that is still to come
-	except    [1 + maxPartners]vl1.Address // the hub and its listed partners, which have their own reasons
+	isAllowed bool                                 // by its limit
+	next      vl1.Address                          // the first device that is still to come
+	except    [1 + session.MaxPartners]vl1.Address // the hub and its listed partners, which have their own reasons
 }
 
 // reportToUsers has all devices of the networks reset in which a device is a hub. If all its direct paths are dead, its partners
 // must relay next, and so become known again.
-func (r *Root) reportToUsers(s *session, allPathsAreDead bool, now int64) {
-	hasLostPartners := s.marks.has(markLostPartners)
+func (r *Root) reportToUsers(s *session.Session, allPathsAreDead bool, now int64) {
+	hasLostPartners := s.Marks.Has(session.MarkLostPartners)
 	if allPathsAreDead {
-		s.marks.set(markLostPartners, false)
+		s.Marks.Set(session.MarkLostPartners, false)
 	}
-	networks := r.view.State().Networks
-	pass := hubPass{askedMs: now, except: [1 + maxPartners]vl1.Address{s.id.Address}}
+	networks := r.shared.View.State().Networks
+	pass := hubPass{askedMs: now, except: [1 + session.MaxPartners]vl1.Address{s.ID.Address}}
 	hasManyPartners := false
-	if p := s.partners.Load(); p != nil {
-		hasManyPartners = p.added.Load() > maxPartners
+	if p := s.Partners.Load(); p != nil {
+		hasManyPartners = p.Added.Load() > session.MaxPartners
 		listed := pass.except[:1]
-		for partner := range p.all {
+		for partner := range p.All {
 			listed = append(listed, partner)
 		}
 	}
-	for id := range networks.Authorizing(s.id.Address) {
+	for id := range networks.Authorizing(s.ID.Address) {
 		n, exists := networks.Network(id)
 		if !exists {
 			continue
 		}
-		if kind, isHub := hubKindOf(n, networks.DeviceOrEmpty(id, s.id.Address), hasManyPartners, hasLostPartners); isHub {
+		if kind, isHub := hubKindOf(n, networks.DeviceOrEmpty(id, s.ID.Address), hasManyPartners, hasLostPartners); isHub {
 			pass.hubKey = hubKey{id, kind}
 			r.hubs.add(&pass)
-			r.resets.Wake()
+			r.shared.Resets.Wake()
 		}
 	}
 }
@@ -151,10 +153,10 @@ func (h *hubs) due(devices []vl1.Address, networks *network.Set, now int64) []vl
 
 func (h *hubs) allows(key hubKey, now int64) bool {
 	if h.limits == nil {
-		h.limits = map[hubKey]*Bucket{}
+		h.limits = map[hubKey]*limiter.Bucket{}
 	}
 	if h.limits[key] == nil {
-		h.limits[key] = &Bucket{}
+		h.limits[key] = &limiter.Bucket{}
 	}
 	limit := hubLimits[key.kind]
 	return h.limits[key].Take(now, 1, limit.perSecond, limit.burst)
@@ -175,7 +177,7 @@ func (p *hubPass) advance(devices []vl1.Address, networks *network.Set) (_ []vl1
 
 // advanceHubs reports the next devices of these networks to their members.
 func (m *maintenance) advanceHubs() {
-	for _, device := range m.root.hubs.due(m.hubUsers[:0], m.root.view.State().Networks, m.now) {
-		m.reportToMember(reset.HubChanged, device)
+	for _, device := range m.root.hubs.due(m.hubUsers[:0], m.View.State().Networks, m.Now) {
+		m.ReportToMember(reset.HubChanged, device)
 	}
 }

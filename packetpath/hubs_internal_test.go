@@ -6,6 +6,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -21,14 +22,14 @@ func networkOf(t *testing.T, n int) *network.Set {
 		devices = append(devices, network.DeviceChange{Set: network.DeviceAuthorized, To: to})
 	}
 	return viewOf(t,
-		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: newBench(t).w.root.self.Identity, Created: 1},
+		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: newBench(t).w.Self.Identity, Created: 1},
 		&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: hubNetwork}}},
 		fsm.Devices{DeviceChanges: devices},
 	).State().Networks
 }
 
 func passOf(kind hubKind, hub vl1.Address, now int64) *hubPass {
-	return &hubPass{hubKey: hubKey{hubNetwork, kind}, askedMs: now, except: [1 + maxPartners]vl1.Address{hub}}
+	return &hubPass{hubKey: hubKey{hubNetwork, kind}, askedMs: now, except: [1 + session.MaxPartners]vl1.Address{hub}}
 }
 
 func TestPassOfAHubTakesSeveralTicks(t *testing.T) {

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -18,7 +20,7 @@ type idleFleet struct {
 	*bench
 	maintenance *maintenance
 	pulses      []udp.Message // in another order than the sessions are in memory
-	buffers     [batchSize][64]byte
+	buffers     [core.BatchSize][64]byte
 }
 
 func newIdleFleet(tb testing.TB, devices int) *idleFleet {
@@ -26,24 +28,24 @@ func newIdleFleet(tb testing.TB, devices int) *idleFleet {
 	const planet = 1000
 	f, rnd := &idleFleet{bench: newBench(tb)}, rand.New(rand.NewPCG(1, 2))
 	r := f.w.root
-	r.member, r.keepWarm, r.sessions = 1, 25*time.Second, newSessionTable(devices)
+	f.w.Member, f.w.KeepWarm, f.w.Sessions = 1, 25*time.Second, session.NewTable(devices)
 	f.advance(0)
 	f.w.begin()
 	var changes fsm.Changes
 	for i := range devices {
-		s := &session{id: vl1.Identity{Address: vl1.Address(i+1) * 0x9e3779b9 % 0xff00000000}}
-		s.version.Store(packVersion(12, 1, 14, 0))
-		s.planet.Store(planet)
+		s := &session.Session{ID: vl1.Identity{Address: vl1.Address(i+1) * 0x9e3779b9 % 0xff00000000}}
+		s.Version.Store(session.PackVersion(12, 1, 14, 0))
+		s.Planet.Store(planet)
 		ip := netip.AddrFrom4([4]byte{45, byte(i >> 16), byte(i >> 8), byte(i)})
-		second := origin{addr: netip.AddrPortFrom(ip, 40000)}
-		f.attach(s, origin{addr: netip.AddrPortFrom(ip, 9993)})
-		at, _ := s.heardFrom(second, 2, f.w.now)
-		at.echoID.Store(7)
-		s.confirm(second, 7, f.w.now)
-		changes = append(changes, fsm.Change{Address: s.id.Address, HasKey: true, Member: r.member, Epoch: 1, V4: second.addr})
-		pulse := vl1.AppendWhois(vl1.NewPacket(nil, rnd.Uint64(), r.self.Address, s.id.Address, vl1.VerbWhois), r.self.Address)
-		vl1.Armor(pulse, &s.key, vl1.SuiteSalsa)
-		f.pulses = append(f.pulses, udp.Message{Buf: pulse, N: len(pulse), Addr: second.addr})
+		second := session.Origin{Addr: netip.AddrPortFrom(ip, 40000)}
+		f.attach(s, session.Origin{Addr: netip.AddrPortFrom(ip, 9993)})
+		at, _ := s.HeardFrom(second, 2, f.w.Now)
+		at.EchoID.Store(7)
+		s.Confirm(second, 7, f.w.Now)
+		changes = append(changes, fsm.Change{Address: s.ID.Address, HasKey: true, Member: f.w.Member, Epoch: 1, V4: second.Addr})
+		pulse := vl1.AppendWhois(vl1.NewPacket(nil, rnd.Uint64(), f.w.Self.Address, s.ID.Address, vl1.VerbWhois), f.w.Self.Address)
+		vl1.Armor(pulse, &s.Key, vl1.SuiteSalsa)
+		f.pulses = append(f.pulses, udp.Message{Buf: pulse, N: len(pulse), Addr: second.Addr})
 	}
 	rnd.Shuffle(devices, func(i, j int) { f.pulses[i], f.pulses[j] = f.pulses[j], f.pulses[i] })
 	for i := range f.pulses {
@@ -54,46 +56,46 @@ func newIdleFleet(tb testing.TB, devices int) *idleFleet {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	endpoints := []netip.AddrPort{r.sockets.listeners[0].addr}
+	endpoints := []netip.AddrPort{f.w.Listeners[0].Addr}
 	world := &vl1.World{
 		Type: vl1.WorldPlanet, ID: 1, Timestamp: planet, UpdateKey: signs.Public(),
-		Roots: []vl1.Root{{Identity: r.self.Identity, Endpoints: endpoints}},
+		Roots: []vl1.Root{{Identity: f.w.Self.Identity, Endpoints: endpoints}},
 	}
 	world.Sign(signs)
 	commands := []fsm.Command{
-		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: r.self.Identity, Created: 1},
-		&fsm.MemberUp{ID: r.member, Name: "m", Endpoints: endpoints, Version: "test"},
+		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: f.w.Self.Identity, Created: 1},
+		&fsm.MemberUp{ID: f.w.Member, Name: "m", Endpoints: endpoints, Version: "test"},
 		&fsm.PublishPlanet{World: world.AppendBinary(nil)},
 	}
 	for some := range slices.Chunk(changes, 1000) {
 		commands = append(commands, some)
 	}
-	r.view = viewOf(tb, commands...)
+	f.w.View = viewOf(tb, commands...)
 	f.maintenance = newMaintenance(r.newWorker(0))
 	return f
 }
 
 // advance moves the clock of the root.
 func (f *idleFleet) advance(d time.Duration) {
-	f.w.root.startedMS += d.Milliseconds()
-	f.w.root.started = time.Now()
+	f.w.StartedMS += d.Milliseconds()
+	f.w.Started = time.Now()
 }
 
 // round lets five seconds pass, in which each device sends its pulse.
 func (f *idleFleet) round() {
 	const ticks = reset.KeepaliveEvery / 100
 	for tick := range ticks {
-		for some := range slices.Chunk(f.pulses[len(f.pulses)*tick/ticks:len(f.pulses)*(tick+1)/ticks], batchSize) {
+		for some := range slices.Chunk(f.pulses[len(f.pulses)*tick/ticks:len(f.pulses)*(tick+1)/ticks], core.BatchSize) {
 			for i, m := range some {
 				m.Buf = append(f.buffers[i][:0], m.Buf...)
 				f.batch[i] = m
 			}
 			f.advance(0)
 			f.w.begin()
-			f.w.handleBatch(f.batch[:len(some)], origin{})
+			f.w.handleBatch(f.batch[:len(some)], session.Origin{})
 			f.w.end()
 		}
-		f.advance(maintainTick)
+		f.advance(core.MaintainTick)
 		f.maintenance.runTick()
 		f.maintenance.end()
 	}

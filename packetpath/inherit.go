@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -51,72 +52,29 @@ const (
 	pathTCP // its index is beyond the listen addresses, so versions that hand over no connections drop it
 )
 
-// changedSessions are the sessions with a new path since [Root.TrackChanges].
-type changedSessions struct {
-	mu  sync.Mutex // guards all
-	all map[vl1.Address]*session
-}
-
 // TrackChanges begins to note the sessions for [Root.ExportChanges].
-func (r *Root) TrackChanges() { r.changed.Store(&changedSessions{all: map[vl1.Address]*session{}}) }
-
-func (r *Root) noteChange(s *session) {
-	if c := r.changed.Load(); c != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.all[s.id.Address] = s
-	}
-}
+func (r *Root) TrackChanges() { r.shared.TrackChanges() }
 
 // Export writes all sessions and subscriptions for [Root.Import]. The root may go on serving.
 func (r *Root) Export(w io.Writer) error {
 	out := r.newExporter(w)
-	for shard := range sessionShards {
-		r.sessions.each(shard, out.session)
-		r.parked.each(shard, func(p *parkedStandby) {
-			if s := r.restoreSession(p); s != nil {
-				out.session(s)
-			}
-		})
+	for shard := range session.Shards {
+		r.shared.Sessions.Each(shard, out.session)
+		r.standbys.EachParkedAsSession(shard, out.session)
 	}
-	for i := range r.groups.shards {
-		for _, l := range r.groups.shards[i].likes() {
-			out.record(recordLike, binary.BigEndian.AppendUint64(l.group.Append(l.peer.Append(out.body[:0])), uint64(l.seen)))
-		}
-	}
+	r.groups.Subscriptions.Each(func(peer vl1.Address, group vl1.Group, seenMs int64) {
+		out.record(recordLike, binary.BigEndian.AppendUint64(group.Append(peer.Append(out.body[:0])), uint64(seenMs)))
+	})
 	return out.Flush()
 }
 
 // ExportChanges writes the sessions that have changed since [Root.TrackChanges]. Stop the readers of the sockets first.
 func (r *Root) ExportChanges(w io.Writer) error {
-	c := r.changed.Load()
-	c.mu.Lock()
-	changed := slices.Collect(maps.Values(c.all))
-	c.mu.Unlock()
 	out := r.newExporter(w)
-	for _, s := range changed {
+	for _, s := range r.shared.Changes() {
 		out.session(s)
 	}
 	return out.Flush()
-}
-
-// datedLike is a subscription with the time of its last LIKE.
-type datedLike struct {
-	subscription
-	seen int64
-}
-
-// likes returns the subscriptions of a shard, the oldest of each group first.
-func (s *groupShard) likes() []datedLike {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var all []datedLike
-	for g, gr := range s.groups {
-		for i := gr.head; i != noIndex; i = gr.members[i].next {
-			all = append(all, datedLike{subscription{g, gr.members[i].peer}, gr.members[i].seen})
-		}
-	}
-	return all
 }
 
 // exporter writes records. Flush returns the first error.
@@ -128,9 +86,9 @@ type exporter struct {
 
 func (r *Root) newExporter(w io.Writer) *exporter {
 	out := &exporter{Writer: bufio.NewWriterSize(w, 64<<10), root: r}
-	head := binary.BigEndian.AppendUint64(nil, uint64(r.clock()))
-	for _, l := range r.sockets.listeners {
-		head = vl1.AppendEndpoint(head, l.addr)
+	head := binary.BigEndian.AppendUint64(nil, uint64(r.shared.Clock()))
+	for _, l := range r.shared.Listeners {
+		head = vl1.AppendEndpoint(head, l.Addr)
 	}
 	out.record(recordHead, head)
 	return out
@@ -150,77 +108,77 @@ func appendTimes(b []byte, times ...*atomic.Int64) []byte {
 }
 
 // session writes a session, unless another member or a later HELLO will make it again anyway.
-func (e *exporter) session(s *session) {
-	kind, sb := byte(recordSession), s.standby.Load()
-	if sb != nil && s.hasPaths() && e.root.hasInLog(s.id.Address) { // the peer has come here, and the standby has not ended yet
+func (e *exporter) session(s *session.Session) {
+	kind, sb := byte(recordSession), s.Standby.Load()
+	if sb != nil && s.HasPaths() && e.root.hasInLog(s.ID.Address) { // the peer has come here, and the standby has not ended yet
 		sb = nil
 	}
-	var standbyPath *path
+	var standbyPath *session.Path
 	if sb != nil {
-		kind, standbyPath = recordStandby, sb.at.Load()
+		kind, standbyPath = recordStandby, sb.At.Load()
 	}
-	if s.marks.has(markAssumed) || (sb != nil && standbyPath == nil) {
+	if s.Marks.Has(session.MarkAssumed) || (sb != nil && standbyPath == nil) {
 		return
 	}
-	b := append(s.id.AppendBinary(e.body[:0]), s.key[:]...)
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.version.Load()), s.planet.Load())
-	b = binary.BigEndian.AppendUint64(appendTimes(b, &s.heard), uint64(s.observed.ms()))
-	b = append(b, byte(index(s.isProbe())))
+	b := append(s.ID.AppendBinary(e.body[:0]), s.Key[:]...)
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.Version.Load()), s.Planet.Load())
+	b = binary.BigEndian.AppendUint64(appendTimes(b, &s.Heard), uint64(s.Observed.Ms()))
+	b = append(b, byte(session.Index(s.IsProbe())))
 	b = append(b, make([]byte, unusedHandoffBytes)...)
 	count := len(b)
 	b = append(b, 0)
-	if p := s.partners.Load(); p != nil {
-		for i := range p.slots {
-			if a := vl1.Address(p.slots[i].Load() &^ pendingPartner); a != 0 {
+	if p := s.Partners.Load(); p != nil {
+		for i := range p.Slots {
+			if a := vl1.Address(p.Slots[i].Load() &^ session.PendingPartner); a != 0 {
 				b = a.Append(b)
 				b[count]++
 			}
 		}
 	}
 	if sb != nil {
-		b = s.appendPath(append(b, 1), standbyPath)
+		b = appendPath(append(b, 1), s, standbyPath)
 	} else {
-		b = s.appendPaths(b)
+		b = appendPaths(b, s)
 	}
-	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.reach.HelloMs())), s.reach.Formers())
-	e.record(kind, append(b, byte(index(s.marks.has(markLostPartners)))))
+	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.Reach.HelloMs())), s.Reach.Formers())
+	e.record(kind, append(b, byte(session.Index(s.Marks.Has(session.MarkLostPartners)))))
 }
 
 // hasInLog reports whether the log has a peer at this member, in any address family.
 func (r *Root) hasInLog(peer vl1.Address) bool {
 	var words table.Words
-	if !r.view.PeerHot(peer, &words) {
+	if !r.shared.View.PeerHot(peer, &words) {
 		return false
 	}
-	state := r.view.State()
+	state := r.shared.View.State()
 	v4, hasIPv4 := state.AttachedIn(&words, false)
 	v6, hasIPv6 := state.AttachedIn(&words, true)
-	return (hasIPv4 && v4 == r.member) || (hasIPv6 && v6 == r.member)
+	return (hasIPv4 && v4 == r.shared.Member) || (hasIPv6 && v6 == r.shared.Member)
 }
 
-func (s *session) appendPaths(b []byte) []byte {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	b = append(b, byte(len(s.paths)))
-	for _, p := range s.paths {
-		b = s.appendPath(b, p)
+func appendPaths(b []byte, s *session.Session) []byte {
+	var space [session.MaxPaths]*session.Path
+	paths := s.AllPaths(space[:0])
+	b = append(b, byte(len(paths)))
+	for _, p := range paths {
+		b = appendPath(b, s, p)
 	}
 	return b
 }
 
-func (s *session) appendPath(b []byte, p *path) []byte {
+func appendPath(b []byte, s *session.Session, p *session.Path) []byte {
 	var flags byte
-	a := p.addr.Addr()
-	for i, is := range [...]bool{p.confirmed.Load(), s.best.Load() == p, s.bestFor(a).Load() == p, s.main[family(a)].Load() == p, p.tcp} {
+	a := p.Addr.Addr()
+	for i, is := range [...]bool{p.Confirmed.Load(), s.Best.Load() == p, s.BestFor(a).Load() == p, s.Main[session.Family(a)].Load() == p, p.TCP} {
 		if is {
 			flags |= 1 << i
 		}
 	}
-	b = vl1.AppendEndpoint(vl1.AppendEndpoint(b, p.addr), netip.AddrPortFrom(p.local, 0))
-	b = append(binary.BigEndian.AppendUint16(b, uint16(p.port)), flags)
-	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, uint16(p.sentTo.Load())), uint32(p.rtt.Load()))
-	b = binary.BigEndian.AppendUint64(appendTimes(b, &p.heard, &p.proved), uint64(p.kept.ms()))
-	return binary.BigEndian.AppendUint64(appendTimes(b, &p.echoed), p.echoID.Load())
+	b = vl1.AppendEndpoint(vl1.AppendEndpoint(b, p.Addr), netip.AddrPortFrom(p.Local, 0))
+	b = append(binary.BigEndian.AppendUint16(b, uint16(p.Port)), flags)
+	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint16(b, uint16(p.SentTo.Load())), uint32(p.RTT.Load()))
+	b = binary.BigEndian.AppendUint64(appendTimes(b, &p.Heard, &p.Proved), uint64(p.Kept.Ms()))
+	return binary.BigEndian.AppendUint64(appendTimes(b, &p.Echoed), p.EchoID.Load())
 }
 
 var errNoHead = errors.New("the first record is missing")
@@ -248,8 +206,8 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 		case d.ports == nil:
 			d.err = errNoHead
 		case kind == recordSession:
-			if s := d.session(); d.err == nil && r.sessions.replace(s) {
-				peers = append(peers, s.id.Address)
+			if s := d.session(); d.err == nil && r.shared.Sessions.Replace(s) {
+				peers = append(peers, s.ID.Address)
 			}
 		case kind == recordStandby:
 			if s := d.session(); d.err == nil {
@@ -258,7 +216,7 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 		case kind == recordLike:
 			peer, group := vl1.AddressFrom(d.take(vl1.AddressLen)), vl1.GroupList(d.take(vl1.GroupLen)).At(0)
 			if seen := d.time(); d.err == nil {
-				r.groups.Like(peer, group, seen)
+				r.groups.Subscriptions.Like(peer, group, seen)
 			}
 		}
 		if d.err != nil {
@@ -268,20 +226,20 @@ func (r *Root) Import(from io.Reader) (peers []vl1.Address, err error) {
 }
 
 // inheritStandby adds a session as that of a standby. Its path must not count as one of the session, or packets would bring the peer here.
-func (r *Root) inheritStandby(s *session) {
-	if len(s.paths) == 0 {
+func (r *Root) inheritStandby(s *session.Session) {
+	paths := s.AllPaths(nil)
+	if len(paths) == 0 {
 		return
 	}
-	if old := r.sessions.get(s.id.Address); old != nil {
-		r.sessions.remove(old)
+	if old := r.shared.Sessions.Get(s.ID.Address); old != nil {
+		r.shared.Sessions.Remove(old)
 	}
-	sb := &standby{}
-	sb.at.Store(s.paths[0])
-	sb.until.Store(r.clock() + standbyFor)
-	s.paths = nil
-	s.choose()
-	s.standby.Store(sb)
-	r.sessions.insertForOther(s, r.sessions.max+r.parked.max)
+	sb := &session.Standby{}
+	sb.At.Store(paths[0])
+	sb.Until.Store(r.shared.Clock() + standby.StandbyFor)
+	s.RemovePaths(func(*session.Path) bool { return true })
+	s.Standby.Store(sb)
+	r.shared.Sessions.InsertForOther(s, r.shared.Sessions.Max+standby.ParkedPerSession*r.shared.Sessions.Max)
 }
 
 // importer decodes records. After the first error its methods return zeros.
@@ -329,45 +287,43 @@ func (d *importer) endpoint() netip.AddrPort {
 }
 
 func (d *importer) head(r *Root) {
-	d.shift, d.ports = r.clock()-int64(d.number(8)), []int{}
+	d.shift, d.ports = r.shared.Clock()-int64(d.number(8)), []int{}
 	d.tcp = -1
 	if r.tcp != nil {
-		d.tcp = len(r.sockets.listeners)
+		d.tcp = len(r.shared.Listeners)
 	}
 	for own := r.sockets.Addrs(); len(d.rest) > 0; {
 		d.ports = append(d.ports, slices.Index(own, d.endpoint()))
 	}
 }
 
-func (d *importer) session() *session {
-	s := new(session)
+func (d *importer) session() *session.Session {
+	s := new(session.Session)
 	var err error
-	if s.id, _, err = vl1.DecodeIdentity(d.take(vl1.IdentityLen)); err != nil {
+	if s.ID, _, err = vl1.DecodeIdentity(d.take(vl1.IdentityLen)); err != nil {
 		d.err = err
 		return nil
 	}
-	copy(s.key[:], d.take(len(s.key)))
-	s.version.Store(d.number(8))
-	s.planet.Store(d.number(8))
-	s.heard.Store(d.time())
-	s.observed.set(d.time())
-	s.marks.set(markIsProbe, d.number(1) != 0)
+	copy(s.Key[:], d.take(len(s.Key)))
+	s.Version.Store(d.number(8))
+	s.Planet.Store(d.number(8))
+	s.Heard.Store(d.time())
+	s.Observed.Set(d.time())
+	s.Marks.Set(session.MarkIsProbe, d.number(1) != 0)
 	d.take(unusedHandoffBytes)
 	for range d.number(1) {
-		s.partnersOrNew().add(vl1.Address(d.number(vl1.AddressLen)))
+		s.PartnersOrNew().Add(vl1.Address(d.number(vl1.AddressLen)))
 	}
-	for range d.number(1) {
-		d.path(s)
+	for i := range d.number(1) {
+		d.path(s, i < session.MaxPaths)
 	}
-	if s.best.Load() == nil {
-		s.choose()
-	}
+	s.ChooseIfUnset()
 	if len(d.rest) > 0 { // older versions end here
-		s.reach.SetHelloMs(d.time())
-		s.reach.SetFormers(uint32(d.number(4)))
+		s.Reach.SetHelloMs(d.time())
+		s.Reach.SetFormers(uint32(d.number(4)))
 	}
 	if len(d.rest) > 0 { // or here
-		s.marks.set(markLostPartners, d.number(1) != 0)
+		s.Marks.Set(session.MarkLostPartners, d.number(1) != 0)
 	}
 	return s
 }
@@ -383,47 +339,47 @@ func (d *importer) port(exported int, tcp bool) int {
 	return -1
 }
 
-func (d *importer) path(s *session) {
-	from := origin{addr: d.endpoint(), local: d.endpoint().Addr()}
+func (d *importer) path(s *session.Session, hasRoom bool) {
+	from := session.Origin{Addr: d.endpoint(), Local: d.endpoint().Addr()}
 	exported, flags := int(d.number(2)), d.number(1)
-	from.tcp = flags&pathTCP != 0
-	port := d.port(exported, from.tcp)
-	p := new(path)
-	if from.addr.IsValid() && port >= 0 && len(s.paths) < maxPaths {
-		from.port = int32(port)
-		p = s.add(from)
+	from.TCP = flags&pathTCP != 0
+	port := d.port(exported, from.TCP)
+	p := new(session.Path)
+	if from.Addr.IsValid() && port >= 0 && hasRoom {
+		from.Port = int32(port)
+		p = s.AddPath(from)
 	} else {
 		flags = 0
 	}
-	p.sentTo.Store(uint32(d.number(2)))
-	p.rtt.Store(int32(d.number(4)))
-	p.heard.Store(d.time())
-	p.proved.Store(d.time())
-	p.kept.set(d.time())
-	p.echoed.Store(d.time())
-	p.confirmed.Store(flags&pathConfirmed != 0)
+	p.SentTo.Store(uint32(d.number(2)))
+	p.RTT.Store(int32(d.number(4)))
+	p.Heard.Store(d.time())
+	p.Proved.Store(d.time())
+	p.Kept.Set(d.time())
+	p.Echoed.Store(d.time())
+	p.Confirmed.Store(flags&pathConfirmed != 0)
 	if id := d.number(8); flags&pathConfirmed == 0 { // on other paths, the old process may get the answer
-		p.echoID.Store(id)
+		p.EchoID.Store(id)
 	}
 	if flags&pathBest != 0 {
-		s.best.Store(p)
+		s.Best.Store(p)
 	}
 	if flags&pathOfFamily != 0 {
-		s.bestFor(from.addr.Addr()).Store(p)
+		s.BestFor(from.Addr.Addr()).Store(p)
 	}
 	if flags&pathMain != 0 {
-		s.main[family(from.addr.Addr())].Store(p)
+		s.Main[session.Family(from.Addr.Addr())].Store(p)
 	}
 }
 
 // Report tells the log where some peers are. The process that exported their sessions may have had no log any more.
 func (r *Root) Report(peers []vl1.Address) {
 	w := r.newWorker(0)
-	for batch := range slices.Chunk(peers, batchSize) {
+	for batch := range slices.Chunk(peers, core.BatchSize) {
 		w.begin()
 		for _, peer := range batch {
-			if s := r.sessions.get(peer); s != nil {
-				w.placeAll(s)
+			if s := r.shared.Sessions.Get(peer); s != nil {
+				w.handoffs.PlaceAll(s)
 			}
 		}
 		w.end()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 )
 
@@ -28,30 +29,30 @@ type loadMeter struct {
 // adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
 func (w *worker) adjustPace(m *loadMeter) {
 	r := w.root
-	if r.peersHere() <= restingSessions {
+	if w.standbys.PeersHere() <= core.RestingSessions {
 		m.lookedMs = 0
-		r.pacer.Adjust(pace.Load{}, w.now)
+		w.Pacer.Adjust(pace.Load{}, w.Now)
 		return
 	}
-	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(r.view.State())}
+	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(w.View.State())}
 	var dropped, capacity uint64
-	for _, l := range r.sockets.listeners {
-		for _, conn := range l.conns {
-			stats := conn.Stats()
-			dropped, capacity = dropped+stats.Overflowed, uint64(stats.RecvBuffer/bytesOfADatagram)
-			load.Fill = max(load.Fill, float64(stats.Waiting)/float64(max(1, stats.RecvBuffer)))
+	for _, l := range w.Listeners {
+		for _, conn := range l.Conns {
+			socket := conn.Stats()
+			dropped, capacity = dropped+socket.Overflowed, uint64(socket.RecvBuffer/bytesOfADatagram)
+			load.Fill = max(load.Fill, float64(socket.Waiting)/float64(max(1, socket.RecvBuffer)))
 		}
 	}
-	received := r.total(Received)
+	received := w.Total(Received)
 	if m.lookedMs != 0 {
 		load.Loss = lossShare(dropped-min(dropped, m.dropped), received-m.received, capacity)
-		load.IsLate = w.now-m.lookedMs > lateTick
+		load.IsLate = w.Now-m.lookedMs > lateTick
 		if m.wasFilled && load.Fill > 0 && received == m.received {
-			load.StalledMs = m.stalledMs + w.now - m.lookedMs
+			load.StalledMs = m.stalledMs + w.Now - m.lookedMs
 		}
 	}
-	*m = loadMeter{lookedMs: w.now, dropped: dropped, received: received, wasFilled: load.Fill > 0, stalledMs: load.StalledMs}
-	r.pacer.Adjust(load, w.now)
+	*m = loadMeter{lookedMs: w.Now, dropped: dropped, received: received, wasFilled: load.Fill > 0, stalledMs: load.StalledMs}
+	w.Pacer.Adjust(load, w.Now)
 }
 
 // lossShare returns the share of the datagrams that found a socket full. The kernel also counts those with a wrong checksum as dropped,
@@ -61,16 +62,6 @@ func lossShare(dropped, received, capacity uint64) float64 {
 		return 0
 	}
 	return float64(dropped) / float64(dropped+received)
-}
-
-// total returns the sum of one counter over all workers.
-func (r *Root) total(k Counter) (n uint64) {
-	r.counting.Lock()
-	defer r.counting.Unlock()
-	for _, c := range r.counters {
-		n += c.published[k].Load()
-	}
-	return n
 }
 
 func isAnyMemberBusy(state *fsm.State) bool {
@@ -83,27 +74,10 @@ func isAnyMemberBusy(state *fsm.State) bool {
 	return false
 }
 
-// rateIfSet returns the value of a setting that limits a job, or 0 if no operator has set it.
-func rateIfSet(state *fsm.State, key string, rate int) int {
-	if state.Settings.ExplicitValue(key) == "" {
-		return 0
-	}
-	return rate
-}
-
-func (w *worker) isBehind() bool { return w.root.pacer.IsBehind(w.now) }
-
-// excuseMissedEcho keeps a path from counting as broken while this member may have lost the answer.
-func (w *worker) excuseMissedEcho(at *path) {
-	if w.isBehind() {
-		at.missed.CompareAndSwap(1, 0)
-	}
-}
-
 // WasBehind reports whether this member has lost packets within a time, because it read them too slowly.
 func (r *Root) WasBehind(within time.Duration) bool {
-	return r.pacer.IsBehind(r.clock() - within.Milliseconds())
+	return r.shared.Pacer.IsBehind(r.shared.Clock() - within.Milliseconds())
 }
 
 // IsOverloaded reports whether this member has been behind for many seconds within the last minute.
-func (r *Root) IsOverloaded() bool { return r.pacer.IsOverloaded(r.clock()) }
+func (r *Root) IsOverloaded() bool { return r.shared.Pacer.IsOverloaded(r.shared.Clock()) }

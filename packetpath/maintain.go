@@ -6,18 +6,18 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/handoff"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
 const (
-	maintainTick    = 100 * time.Millisecond
-	shardsPerTick   = 5                                     // each session is visited every 256/5 ticks, about 5 s
-	visitEvery      = sessionShards*100/shardsPerTick + 100 // ms
 	sessionExpiry   = 3_600_000
 	contactCleaning = 10_000
-	// restingSessions is so small that the limits of one tick are enough for the visits of a second.
-	restingSessions = 128
 )
 
 // maintenance is the state of the maintenance loop. It visits some shards of the sessions per tick, so the load is even, and no peer needs
@@ -30,14 +30,14 @@ type maintenance struct {
 	roams    *roamBook
 	hubUsers []vl1.Address // space for one tick
 	load     loadMeter
-	census   census // of the present round
+	census   standby.Census // of the present round
 
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
 	cleanedMs, announcedMs int64
 	groupsSecond           int64 // in which subscriptions were last expired and sent
-	offeredMs              int64 // of the last round trips for the log
-	overdueMs              int64 // when a member was last overdue
+
+	overdueMs int64 // when a member was last overdue
 
 	tick      <-chan time.Time
 	changed   <-chan struct{} // ends the rest; nil: the loop does not rest
@@ -47,12 +47,10 @@ type maintenance struct {
 
 // rttBook holds the work in progress. The maintenance loop owns it.
 type rttBook struct {
-	checks           checks
-	reminders        Bucket // see mayAskStandby
-	membersHash      uint64 // see watchMembers
-	membersChangedMs int64
-	clientSeenMs     int64 // last visit of a client
-	drains           bool  // this member
+	checks checks
+
+	clientSeenMs int64 // last visit of a client
+	drains       bool  // this member
 }
 
 func newMaintenance(w *worker) *maintenance {
@@ -66,7 +64,7 @@ func newMaintenance(w *worker) *maintenance {
 // maintain runs the maintenance loop.
 func (w *worker) maintain(ctx context.Context) {
 	m := newMaintenance(w)
-	m.tick = wait.NextTick(maintainTick)
+	m.tick = wait.NextTick(core.MaintainTick)
 	var overdue <-chan struct{}
 	if w.root.hearing != nil {
 		overdue = w.root.hearing.Overdue()
@@ -84,16 +82,16 @@ func (w *worker) maintain(ctx context.Context) {
 		case q := <-w.root.requests:
 			m.wake()
 			w.handleRequest(&m.book.checks, q)
-		case <-w.root.resets.Ready():
+		case <-w.Resets.Ready():
 			m.wake()
 			m.resets.drain()
 			m.resets.sendMessages()
-		case message := <-w.root.rootMessages:
+		case message := <-w.roots.Messages:
 			m.wake()
-			w.handleRootMessage(&m.lookout.roots, message)
+			w.roots.HandleMessage(&m.lookout.roots, message)
 		case <-overdue:
 			m.wake()
-			m.overdueMs = m.now
+			m.overdueMs = m.Now
 		case <-m.changed:
 			m.wake()
 		case <-m.tick:
@@ -107,45 +105,44 @@ func (w *worker) maintain(ctx context.Context) {
 func (m *maintenance) wake() {
 	m.begin()
 	if m.changed != nil {
-		m.endRest(min(m.restTicks, int((m.now-m.restMs)/maintainTick.Milliseconds())))
+		m.endRest(min(m.restTicks, int((m.Now-m.restMs)/core.MaintainTick.Milliseconds())))
 	}
 }
 
 // endRest accounts for the ticks that were left out, and waits for the next one.
 func (m *maintenance) endRest(leftOut int) {
 	m.book.checks.skip(leftOut)
-	m.owedShards += leftOut * shardsPerTick
-	m.tick, m.changed, m.restTicks = wait.NextTick(maintainTick), nil, 0
+	m.owedShards += leftOut * core.ShardsPerTick
+	m.tick, m.changed, m.restTicks = wait.NextTick(core.MaintainTick), nil, 0
 }
 
 func (m *maintenance) runTick() {
-	book, seen := m.book, m.root.view.State()
+	book, seen := m.book, m.View.State()
 	m.endRest(m.restTicks)
 	m.begin()
 	m.adjustPace(&m.load)
-	m.lookAround(&m.lookout, m.now-book.clientSeenMs <= 2*visitEvery)
+	m.lookAround(&m.lookout, m.Now-book.clientSeenMs <= 2*core.VisitEvery)
 	m.runChecks(&book.checks)
 	m.advanceHubs()
 	m.resets.tick()
 	m.advanceRoams(m.roams)
-	m.watchMembers(book)
-	book.drains = drains(seen, m.root.member)
+	m.standbys.WatchMembers()
+	book.drains = placement.Drains(seen, m.Member)
 	m.keepLane()
 	m.readmit()
-	m.visitShards(shardsPerTick + m.owedShards)
+	m.visitShards(core.ShardsPerTick + m.owedShards)
 	m.owedShards = 0
-	m.offerRoundTrips()
-	if second := m.now / 1000; second != m.groupsSecond { // one shard a second, so that no tick is late
+	m.handoffs.OfferRoundTrips()
+	if second := m.Now / 1000; second != m.groupsSecond {
 		m.groupsSecond = second
-		m.root.groups.expireShard(int(second%groupShards), m.now)
-		m.sendLikes()
+		m.groups.Maintain()
 	}
-	if m.now-m.cleanedMs > contactCleaning {
-		m.cleanedMs = m.now
+	if m.Now-m.cleanedMs > contactCleaning {
+		m.cleanedMs = m.Now
 		m.forgetContacts()
 	}
-	if m.now-m.announcedMs > announceEvery {
-		m.announcedMs = m.now
+	if m.Now-m.announcedMs > announceEvery {
+		m.announcedMs = m.Now
 		m.announceToRoots()
 	}
 	if m.mayRest() {
@@ -155,29 +152,29 @@ func (m *maintenance) runTick() {
 
 // rest leaves out the ticks before the next check, the next probe of another root, or the next whole second.
 func (m *maintenance) rest(seen *fsm.State) {
-	nextTick := wait.UntilTick(maintainTick)
-	rootsDue := time.Duration(m.lookout.roots.nextDue(m.now)) * time.Millisecond
-	pause := min(wait.UntilTick(wait.Rest)-maintainTick/2, rootsDue) - nextTick
-	if ticks := m.book.checks.emptyTicks(int((pause + maintainTick - 1) / maintainTick)); ticks > 0 {
-		m.restMs, m.restTicks = m.now, ticks
-		m.tick, m.changed = time.After(nextTick+time.Duration(ticks)*maintainTick), m.root.view.Changed(seen)
+	nextTick := wait.UntilTick(core.MaintainTick)
+	rootsDue := time.Duration(m.lookout.roots.NextDue(m.Now)) * time.Millisecond
+	pause := min(wait.UntilTick(wait.Rest)-core.MaintainTick/2, rootsDue) - nextTick
+	if ticks := m.book.checks.emptyTicks(int((pause + core.MaintainTick - 1) / core.MaintainTick)); ticks > 0 {
+		m.restMs, m.restTicks = m.Now, ticks
+		m.tick, m.changed = time.After(nextTick+time.Duration(ticks)*core.MaintainTick), m.View.Changed(seen)
 	}
 }
 
 func (m *maintenance) visitShards(n int) {
 	for range n {
-		m.root.parked.each(m.shard, m.keepParkedOpen) // first, because it may make sessions
-		m.root.sessions.each(m.shard, func(s *session) {
+		m.standbys.KeepAllParkedOpen(m.shard) // first, because it may make sessions
+		m.Sessions.Each(m.shard, func(s *session.Session) {
 			m.resets.visit(s)
 			m.visit(s, m.book)
-			m.census.count(s, m.now)
+			m.census.Count(s, m.Now)
 		})
-		m.shard = (m.shard + 1) % sessionShards
+		m.shard = (m.shard + 1) % session.Shards
 		if m.shard == 0 {
-			m.endCensus(m.census)
-			m.census = census{}
+			m.standbys.EndCensus(m.census)
+			m.census = standby.Census{}
 		}
-		m.flush() // a delay until the end of the tick would add to the measured round trips
+		m.Flush() // a delay until the end of the tick would add to the measured round trips
 		m.begin()
 	}
 }
@@ -185,149 +182,123 @@ func (m *maintenance) visitShards(n int) {
 // mayRest reports whether nothing depends on the single ticks. The express lane takes them as a sign of life.
 func (m *maintenance) mayRest() bool {
 	isResetting := len(m.roams.roams) > 0 || !m.resets.isIdle() || !m.root.hubs.isIdle()
-	missesMember := len(m.around.silent) > 0 || m.now-m.overdueMs < wait.Rest.Milliseconds()
-	return m.root.peersHere() <= restingSessions && !isResetting && !missesMember && m.root.lane == nil
+	missesMember := len(m.Around.Silent) > 0 || m.Now-m.overdueMs < wait.Rest.Milliseconds()
+	return m.standbys.PeersHere() <= core.RestingSessions && !isResetting && !missesMember && m.Lane == nil
 }
 
 // visit does what is due for one session.
-func (w *worker) visit(s *session, book *rttBook) {
-	route := s.best.Load()
-	w.add(PathsEvicted, s.expire(w.now))
+func (w *worker) visit(s *session.Session, book *rttBook) {
+	route := s.Best.Load()
+	w.Add(PathsEvicted, s.Expire(w.Now))
 	w.dropClosed(s)
-	w.rerouted(s, route)
-	if s.endProbes(w.now) || w.hasExpired(s) || !w.checkRecord(s) {
+	w.Rerouted(s, route)
+	if handoff.EndProbes(s, w.Now) || w.hasExpired(s) || !w.checkRecord(s) {
 		w.endSession(s)
 		return
 	}
 	w.checkLane(s)
-	if w.root.isUpstreamRoot(s.id.Address) {
+	if w.IsUpstreamRoot(s.ID.Address) {
 		return // only one member speaks to it
 	}
-	if w.refuses(s.id.Address) {
-		if w.guard.MayAskController(s.id.Address) {
+	if w.Refuses(s.ID.Address) {
+		if w.Guard.MayAskController(s.ID.Address) {
 			w.keepWarm(s) // it may be authorized at any time, and is reachable then
 		}
 		return
 	}
-	if s.route(w.now) != nil && w.isClient(s) {
-		book.clientSeenMs = w.now
+	if s.Route(w.Now) != nil && w.IsClient(s) {
+		book.clientSeenMs = w.Now
 	}
 	w.recordIfOwn(s)
-	s.forgetCorrection()
-	book.checks.watchKeepalive(s, w.now)
+	s.ForgetCorrection()
+	book.checks.watchKeepalive(s, w.Now)
 	w.keepWarm(s)
 	w.reopenNAT(s)
-	w.keepStandbyOpen(s)
-	w.askStandby(s, book)
-	w.refreshRoundTrip(s)
+	w.standbys.KeepOpen(s)
+	w.standbys.Ask(s)
+	w.handoffs.RefreshRoundTrip(s)
 	w.updatePlanet(s)
-	if book.drains && s.reach.Owed(w.now) == 0 {
-		s.considered.set(w.now) // a member that stops may not make another visit
+	if book.drains && s.Reach.Owed(w.Now) == 0 {
+		s.Considered.Set(w.Now) // a member that stops may not make another visit
 	}
-	w.consider(s)
-	if w.now-book.membersChangedMs < followMembersFor {
-		s.considerSoon(w.now)
+	w.handoffs.Consider(s)
+	if w.Now-w.standbys.MembersChangedMs < handoff.FollowMembersFor {
+		s.ConsiderSoon(w.Now)
 	}
 }
 
 // hasExpired reports whether a session is no longer needed. That of a peer which another member serves ends with its paths: a client
 // leaves one at each member that it has tried at its start.
-func (w *worker) hasExpired(s *session) bool {
-	silence := w.now - s.heard.Load()
-	if silence <= pathExpiry {
+func (w *worker) hasExpired(s *session.Session) bool {
+	silence := w.Now - s.Heard.Load()
+	if silence <= session.PathExpiry {
 		return false
 	}
-	_, isElsewhere := w.elsewhere(s.id.Address, s)
-	return silence > sessionExpiry || (isElsewhere && s.standby.Load() == nil && !s.marks.has(markProbed))
+	_, isElsewhere := w.Elsewhere(s.ID.Address, s)
+	return silence > sessionExpiry || (isElsewhere && s.Standby.Load() == nil && !s.Marks.Has(session.MarkProbed))
 }
 
-func (w *worker) endSession(s *session) {
-	w.endStandby(s)
-	w.root.sessions.remove(s)
-	w.root.access.forget(s)
-	w.revoke(s.id.Address)
+func (w *worker) endSession(s *session.Session) {
+	w.standbys.Resign(s)
+	w.RemoveSession(s)
 }
 
 // keepWarm sends an ECHO if the relay path has been silent for long. Clients since 1.10.3 send something every 225 s, but many NATs close
 // after 30 s. The client must answer, because a NAT may count only outgoing packets. The ECHO is sent one visit early, and again at the
 // next visit, so that one lost packet does not close the NAT. A peer that does not answer gets no more ECHOs until it sends something. If
 // the other address family is attached here, its path is kept open too, for introductions and handoffs.
-func (w *worker) keepWarm(s *session) {
-	best := s.route(w.now)
-	if best == nil || w.root.keepWarm == 0 {
+func (w *worker) keepWarm(s *session.Session) {
+	best := s.Route(w.Now)
+	if best == nil || w.KeepWarm == 0 {
 		return
 	}
-	w.excuseMissedEcho(best)
-	if w.cold(s, best) {
-		if _, ok := w.elsewhere(s.id.Address, s); !ok && !w.lostToOtherMember(s, best) {
+	w.ExcuseMissedEcho(best)
+	if w.Cold(s, best) {
+		if _, ok := w.Elsewhere(s.ID.Address, s); !ok && !w.lostToOtherMember(s, best) {
 			w.warm(s, best)
 		}
 	}
-	v6 := best.addr.Addr().Is4() // the other family
-	at := live(s.family(v6), w.now)
+	v6 := best.Addr.Addr().Is4() // the other family
+	at := session.Live(s.Family(v6), w.Now)
 	if at == nil {
 		return
 	}
-	w.excuseMissedEcho(at)
-	if w.cold(s, at) && w.attachedHere(s, v6) {
+	w.ExcuseMissedEcho(at)
+	if w.Cold(s, at) && w.AttachedHere(s, v6) {
 		w.warm(s, at)
 	}
 }
 
 // lostToOtherMember reports whether the log has kept a client at another member, which works, although this one has reported it too.
 // A new client may send HELLO to both. It keeps both paths, and would turn to this one whenever a keep-alive from here is the more recent.
-func (w *worker) lostToOtherMember(s *session, at *path) bool {
-	if w.link == nil || !s.settled() || s.observed.since(w.now) <= settleFor || s.relaysHere(w.now) {
+func (w *worker) lostToOtherMember(s *session.Session, at *session.Path) bool {
+	if w.Link == nil || !s.Settled() || s.Observed.Since(w.Now) <= core.SettleFor || s.RelaysHere(w.Now) {
 		return false
 	}
-	member := w.memberOf(s.id.Address, !at.addr.Addr().Is4())
-	return member != 0 && member != w.root.member && w.around.hears(member)
+	member := w.MemberOf(s.ID.Address, !at.Addr.Addr().Is4())
+	return member != 0 && member != w.Member && w.Around.Hears(member)
 }
 
-// warmPause returns the silence, in ms, from which the next visit sends an ECHO.
-func (r *Root) warmPause() int64 {
-	every := r.keepWarm.Milliseconds()
-	return max(every-visitEvery, every/2)
-}
-
-// cold reports whether a path needs an ECHO.
-func (w *worker) cold(s *session, at *path) bool {
-	pause, missed := w.root.warmPause(), at.missed.Load()
-	switch {
-	case missed == 1:
-		pause = 0
-	case missed == 0 && s.isHurried(w.now):
-		pause = min(pause, hurriedPause)
-	}
-	return missed < maxMissed && w.now-max(at.heard.Load(), at.echoed.Load()) >= pause
-}
-
-func (w *worker) warm(s *session, at *path) {
-	if s.away(at.addr.Addr(), w.now) {
+func (w *worker) warm(s *session.Session, at *session.Path) {
+	if s.Away(at.Addr.Addr(), w.Now) {
 		return // the peer would learn this path again
 	}
-	if at.missed.Load() == 1 && w.mayDoubt(s, at) {
+	if at.Missed.Load() == 1 && w.mayDoubt(s, at) {
 		w.request(request{s: s, at: at})
 		return
 	}
 	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.
-	inDoubt := at.missed.Add(1) > 1 || w.link != nil && !w.attachedHere(s, !at.addr.Addr().Is4())
+	inDoubt := at.Missed.Add(1) > 1 || w.Link != nil && !w.AttachedHere(s, !at.Addr.Addr().Is4())
 	if inDoubt {
-		w.inc(KeepWarmSent)
-		w.echoAsRelayed(s, at)
+		w.Inc(KeepWarmSent)
+		w.EchoAsRelayed(s, at)
 		return
 	}
 	if w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 		return
 	}
-	w.inc(KeepWarmSent)
-	at.echoed.Store(w.now)
-	at.echoID.Store(w.seal(at.origin, s, w.challengePacket(s)))
-}
-
-// attachedHere reports whether a family of the peer is attached to this member in the log.
-func (w *worker) attachedHere(s *session, v6 bool) bool {
-	member := w.memberOf(s.id.Address, v6)
-	return member != 0 && member == w.root.member
+	w.Inc(KeepWarmSent)
+	at.Echoed.Store(w.Now)
+	at.EchoID.Store(w.Seal(at.Origin, s, w.ChallengePacket(s)))
 }

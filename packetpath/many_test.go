@@ -10,6 +10,9 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/geo"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -22,25 +25,25 @@ func clientOf(i int) netip.AddrPort {
 // crowd attaches many peers to the root of a worker. It returns a packet of each to another one, in random order.
 func crowd(b *bench, n int) []udp.Message {
 	r, rng := b.w.root, rand.New(rand.NewPCG(1, 2))
-	r.limits.RelayFrom, r.limits.RelayTo = DefaultLimits().RelayFrom, DefaultLimits().RelayTo
-	r.sources = newEndpointLimiter(prefixSlots, r.limits.RelayFrom, int(r.limits.RelayFrom))
+	b.w.Limits.RelayFrom, b.w.Limits.RelayTo = DefaultLimits().RelayFrom, DefaultLimits().RelayTo
+	r.sources = limiter.NewEndpointLimiter(prefixSlots, b.w.Limits.RelayFrom, int(b.w.Limits.RelayFrom))
 	type peer struct {
 		addr vl1.Address
-		from origin
+		from session.Origin
 	}
 	peers := make([]peer, n)
 	for i := range peers {
-		p := peer{vl1.Address(uint64(i+1) * 0x9e3779b97f4a7c15 << 24 >> 24), origin{addr: clientOf(i)}}
-		s, at := b.attach(&session{id: vl1.Identity{Address: p.addr}}, p.from)
-		at.echoed.Store(b.w.now)
-		s.checked.set(math.MaxUint32 * 1000)
+		p := peer{vl1.Address(uint64(i+1) * 0x9e3779b97f4a7c15 << 24 >> 24), session.Origin{Addr: clientOf(i)}}
+		s, at := b.attach(&session.Session{ID: vl1.Identity{Address: p.addr}}, p.from)
+		at.Echoed.Store(b.w.Now)
+		s.Checked.Set(math.MaxUint32 * 1000)
 		peers[i] = p
 	}
 	batch := make([]udp.Message, n)
 	for i, k := range rng.Perm(n) {
 		p := vl1.NewPacket(make([]byte, 0, 200), rng.Uint64(), peers[(k+n/2)%n].addr, peers[k].addr, vl1.VerbFrame)
 		p = append(p, make([]byte, 172)...)
-		batch[i] = udp.Message{Buf: p, N: len(p), Addr: peers[k].from.addr}
+		batch[i] = udp.Message{Buf: p, N: len(p), Addr: peers[k].from.Addr}
 	}
 	return batch
 }
@@ -52,7 +55,7 @@ func BenchmarkRelayMany(b *testing.B) {
 	l := newBench(b)
 	w := l.w
 	packets := crowd(l, peers)
-	for _, size := range []int{1, batchSize} {
+	for _, size := range []int{1, core.BatchSize} {
 		b.Run(fmt.Sprint("batch=", size), func(b *testing.B) {
 			b.ReportAllocs()
 			next := 0
@@ -68,9 +71,9 @@ func BenchmarkRelayMany(b *testing.B) {
 				w.prefetch(batch)
 				for i := range batch {
 					m := &batch[i]
-					w.inc(Received)
-					w.add(ReceivedBytes, m.N)
-					w.datagram(m.Buf[:m.N], origin{addr: m.Addr})
+					w.Inc(Received)
+					w.Add(ReceivedBytes, m.N)
+					w.datagram(m.Buf[:m.N], session.Origin{Addr: m.Addr})
 				}
 				w.end()
 			}
@@ -83,7 +86,7 @@ func BenchmarkRelayMany(b *testing.B) {
 // keep-alive HELLO of each of these, in random order.
 func greeters(tb testing.TB, b *bench, n, others int) []udp.Message {
 	tb.Helper()
-	r, rng := b.w.root, rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	peers := make(fsm.Changes, n+others)
 	for i := range peers {
 		peers[i] = fsm.Change{
@@ -95,20 +98,20 @@ func greeters(tb testing.TB, b *bench, n, others int) []udp.Message {
 	b.join(tb, peers)
 	batch := make([]udp.Message, n)
 	for k, i := range rng.Perm(n) {
-		from := origin{addr: peers[i].V4}
-		s := &session{id: vl1.Identity{Address: peers[i].Address, Key: peers[i].Key}}
-		s.key[0] = byte(k)
+		from := session.Origin{Addr: peers[i].V4}
+		s := &session.Session{ID: vl1.Identity{Address: peers[i].Address, Key: peers[i].Key}}
+		s.Key[0] = byte(k)
 		b.attach(s, from)
-		s.observed.set(b.w.now)
-		s.version.Store(packVersion(12, 1, 14, 0))
-		s.planet.Store(5)
+		s.Observed.Set(b.w.Now)
+		s.Version.Store(session.PackVersion(12, 1, 14, 0))
+		s.Planet.Store(5)
 		h := vl1.Hello{
-			Protocol: 12, Major: 1, Minor: 14, Identity: s.id, SentTo: r.sockets.listeners[0].addr,
+			Protocol: 12, Major: 1, Minor: 14, Identity: s.ID, SentTo: b.w.Listeners[0].Addr,
 			HasPlanet: true, PlanetID: 1, PlanetTimestamp: 5,
 		}
-		p := vl1.AppendHello(vl1.NewPacket(nil, rng.Uint64(), r.self.Address, s.id.Address, vl1.VerbHello), &h, &s.key)
-		vl1.Armor(p, &s.key, vl1.SuitePoly1305)
-		batch[k] = udp.Message{Buf: p, N: len(p), Addr: from.addr}
+		p := vl1.AppendHello(vl1.NewPacket(nil, rng.Uint64(), b.w.Self.Address, s.ID.Address, vl1.VerbHello), &h, &s.Key)
+		vl1.Armor(p, &s.Key, vl1.SuitePoly1305)
+		batch[k] = udp.Message{Buf: p, N: len(p), Addr: from.Addr}
 	}
 	return batch
 }
@@ -119,7 +122,7 @@ func (b *bench) contact(batch []udp.Message) {
 	for i := range batch {
 		m := &batch[i]
 		p := b.plain[:copy(b.plain, m.Buf[:m.N])] // the worker decrypts in place
-		b.w.datagram(p, origin{addr: m.Addr})
+		b.w.datagram(p, session.Origin{Addr: m.Addr})
 	}
 	b.w.end()
 }
@@ -127,20 +130,20 @@ func (b *bench) contact(batch []udp.Message) {
 // A HELLO in a cluster reads the log and decides where its sender should be. That allocates nothing, either.
 func TestHelloInClusterDoesNotAllocate(t *testing.T) {
 	l := newBench(t)
-	w, batch := l.w, greeters(t, l, batchSize, 100)
-	answered, decisions := w.n[HelloAnswered], w.n[Decisions]
+	w, batch := l.w, greeters(t, l, core.BatchSize, 100)
+	answered, decisions := w.Own(HelloAnswered), w.Own(Decisions)
 	const runs = 20
 	if n := testing.AllocsPerRun(runs, func() {
-		w.now += 120_000
+		w.Now += 120_000
 		l.contact(batch)
 	}); n != 0 {
-		t.Errorf("%v allocations for %d HELLOs", n, batchSize)
+		t.Errorf("%v allocations for %d HELLOs", n, core.BatchSize)
 	}
-	if n := w.n[HelloAnswered] - answered; n != (runs+1)*batchSize {
-		t.Errorf("%d of %d HELLOs answered", n, (runs+1)*batchSize)
+	if n := w.Own(HelloAnswered) - answered; n != (runs+1)*core.BatchSize {
+		t.Errorf("%d of %d HELLOs answered", n, (runs+1)*core.BatchSize)
 	}
-	if w.n[Decisions]-decisions < runs*batchSize {
-		t.Errorf("%d decisions", w.n[Decisions]-decisions)
+	if w.Own(Decisions)-decisions < runs*core.BatchSize {
+		t.Errorf("%d decisions", w.Own(Decisions)-decisions)
 	}
 }
 
@@ -150,20 +153,20 @@ func BenchmarkHelloMany(b *testing.B) {
 	l := newBench(b)
 	w := l.w
 	packets := greeters(b, l, 200_000, 800_000)
-	for _, size := range []int{1, batchSize} {
+	for _, size := range []int{1, core.BatchSize} {
 		b.Run(fmt.Sprint("batch=", size), func(b *testing.B) {
 			b.ReportAllocs()
-			next, answered := len(packets), w.n[HelloAnswered]
+			next, answered := len(packets), w.Own(HelloAnswered)
 			for b.Loop() {
 				if next+size > len(packets) {
 					next = 0
-					w.now += 120_000
+					w.Now += 120_000
 				}
 				batch := packets[next : next+size]
 				next += size
 				l.contact(batch)
 			}
-			if n := w.n[HelloAnswered] - answered; n != uint64(b.N*size) {
+			if n := w.Own(HelloAnswered) - answered; n != uint64(b.N*size) {
 				b.Fatalf("%d of %d HELLOs answered", n, b.N*size)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(size), "ns/packet")
@@ -179,10 +182,10 @@ func BenchmarkVisit(b *testing.B) {
 	w, book, shard := l.w, &rttBook{}, 0
 	b.ReportAllocs()
 	for b.Loop() {
-		w.root.sessions.each(shard, func(s *session) { w.visit(s, book) })
-		shard = (shard + 1) % sessionShards
+		w.Sessions.Each(shard, func(s *session.Session) { w.visit(s, book) })
+		shard = (shard + 1) % session.Shards
 	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/(peers/sessionShards), "ns/visit")
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/(peers/session.Shards), "ns/visit")
 }
 
 // The cost of a run of the garbage collector per session.

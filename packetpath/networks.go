@@ -4,9 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"net/netip"
-	"slices"
 
-	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -39,7 +38,7 @@ func (w *worker) presented(device vl1.Address, p vl1.Packet) {
 }
 
 // Fenced reports whether the root is silent: see [Root.Fence].
-func (r *Root) Fenced() bool { return r.fenced.Load() }
+func (r *Root) Fenced() bool { return r.shared.Fenced.Load() }
 
 // NetworkRequest is an authentic request for the configuration of a network. It shares no memory with the packet.
 type NetworkRequest struct {
@@ -50,11 +49,11 @@ type NetworkRequest struct {
 	// Controller is the address that it was sent to: the root's, or that of a hosted identity.
 	Controller vl1.Address
 
-	upstream bool     // the device is served by the [Upstream]
-	to       *contact // nil: it was sent to the root
-	id       uint64   // packet ID
-	session  *session // nil: another member serves the device
-	from     origin
+	upstream bool             // the device is served by the [Upstream]
+	to       *contact         // nil: it was sent to the root
+	id       uint64           // packet ID
+	session  *session.Session // nil: another member serves the device
+	from     session.Origin
 	budget   int // bytes that may go back to from
 }
 
@@ -65,28 +64,28 @@ const (
 )
 
 // networkConfig hands a request to the controller.
-func (w *worker) networkConfig(s *session, p vl1.Packet, from origin) {
+func (w *worker) networkConfig(s *session.Session, p vl1.Packet, from session.Origin) {
 	r := w.root
 	if r.controller == nil {
 		w.refuseConfig(s, p, from, vl1.ErrorUnsupported) // this root is not a controller
 		return
 	}
-	if !r.configs.Take(from.addr, w.now, 1) {
-		w.inc(ConfigLimited)
-		w.limitedAt(LimitConfigRequests, from)
+	if !r.configs.Take(from.Addr, w.Now, 1) {
+		w.Inc(ConfigLimited)
+		w.LimitedAt(LimitConfigRequests, from)
 		return
 	}
-	w.ask(p, &NetworkRequest{Device: s.id, Controller: r.self.Address, session: s, from: from})
+	w.ask(p, &NetworkRequest{Device: s.ID, Controller: w.Self.Address, session: s, from: from})
 }
 
 func (w *worker) ask(p vl1.Packet, q *NetworkRequest) {
 	var err error
 	if q.Request, err = vl2.DecodeRequest(p.Payload()); err != nil {
-		w.inc(BadPacket)
+		w.Inc(BadPacket)
 		return
 	}
 	q.Metadata = nil // it is in the packet's memory
-	q.Source, q.id, q.budget = q.from.addr.Addr(), p.ID(), w.takeBudget()
+	q.Source, q.id, q.budget = q.from.Addr.Addr(), p.ID(), w.TakeBudget()
 	q.Direct = p.Hops() == 0
 	w.root.controller.Asked(q)
 }
@@ -106,7 +105,7 @@ func (m *Messenger) Flush() { m.w.end() }
 // Answer sends an OK with a payload to the device that asked, compressed. It returns false if no confirmed path leads there.
 func (m *Messenger) Answer(q *NetworkRequest, payload []byte) bool {
 	m.w.begin()
-	p := m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbOK)
+	p := m.w.PacketFrom(q.Controller, q.Device.Address, vl1.VerbOK)
 	p = binary.BigEndian.AppendUint64(append(p, byte(vl1.VerbNetworkConfigRequest)), q.id)
 	return m.reply(q, vl1.Compress(append(p, payload...), m.w.plain))
 }
@@ -114,22 +113,22 @@ func (m *Messenger) Answer(q *NetworkRequest, payload []byte) bool {
 // Refuse answers a request with an error.
 func (m *Messenger) Refuse(q *NetworkRequest, code vl1.ErrorCode) bool {
 	m.w.begin()
-	m.w.inc(ConfigRefused)
-	return m.reply(q, vl1.AppendError(m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbError), refusal(q.Network, q.id, code)))
+	m.w.Inc(ConfigRefused)
+	return m.reply(q, vl1.AppendError(m.w.PacketFrom(q.Controller, q.Device.Address, vl1.VerbError), refusal(q.Network, q.id, code)))
 }
 
 // RequireSignIn answers a request with the page at which the user of the device signs in.
 func (m *Messenger) RequireSignIn(q *NetworkRequest, page string) bool {
 	m.w.begin()
-	m.w.inc(ConfigRefused)
-	return m.reply(q, vl1.AppendError(m.w.packetFrom(q.Controller, q.Device.Address, vl1.VerbError), signInRequired(q.Network, q.id, page)))
+	m.w.Inc(ConfigRefused)
+	return m.reply(q, vl1.AppendError(m.w.PacketFrom(q.Controller, q.Device.Address, vl1.VerbError), signInRequired(q.Network, q.id, page)))
 }
 
 // PushSignIn is [Messenger.RequireSignIn] without a request.
 func (m *Messenger) PushSignIn(device vl1.Address, network vl2.NetworkID, page string) bool {
 	controller := network.Controller()
 	return m.push(controller, device, func() vl1.Packet {
-		return vl1.AppendError(m.w.packetFrom(controller, device, vl1.VerbError), signInRequired(network, 0, page))
+		return vl1.AppendError(m.w.PacketFrom(controller, device, vl1.VerbError), signInRequired(network, 0, page))
 	})
 }
 
@@ -148,46 +147,46 @@ func (m *Messenger) reply(q *NetworkRequest, p vl1.Packet) bool {
 	w := m.w
 	if q.upstream {
 		u := w.root.upstream.Load()
-		return u != nil && !w.root.fenced.Load() && (*u).Answer(Wire{w}, p, Origin{q.from})
+		return u != nil && !w.Fenced.Load() && (*u).Answer(Wire{w}, p, Origin{q.from})
 	}
 	if q.to != nil {
-		w.budget = q.budget
-		return !w.root.fenced.Load() && w.reply(q.to, q.from, p)
+		w.Budget = q.budget
+		return !w.Fenced.Load() && w.reply(q.to, q.from, p)
 	}
 	to := q.from
 	if len(p) > q.budget { // the request came by a path that is not confirmed, or through another root
-		at := q.session.route(w.now)
-		if _, other := w.elsewhere(q.Device.Address, q.session); at == nil || other {
+		at := q.session.Route(w.Now)
+		if _, other := w.Elsewhere(q.Device.Address, q.session); at == nil || other {
 			return m.sendThroughItsMember(q.session, p)
 		}
-		to = at.origin
+		to = at.Origin
 	}
 	return m.send(q.session, to, p)
 }
 
 // sendThroughItsMember sends to a device that another member has. Another root passes a request to any member, and a path that the
 // device has had there may lead to a port of its former process.
-func (m *Messenger) sendThroughItsMember(s *session, p vl1.Packet) bool {
+func (m *Messenger) sendThroughItsMember(s *session.Session, p vl1.Packet) bool {
 	w := m.w
-	member, other := w.elsewhere(s.id.Address, s)
-	if !other || w.root.fenced.Load() {
-		w.inc(UnconfirmedWithheld)
+	member, other := w.Elsewhere(s.ID.Address, s)
+	if !other || w.Fenced.Load() {
+		w.Inc(UnconfirmedWithheld)
 		return false
 	}
-	return w.sendAcross(member, &s.key, w.suiteFor(s), p)
+	return w.sendAcross(member, &s.Key, w.SuiteFor(s), p)
 }
 
-func (m *Messenger) send(s *session, to origin, p vl1.Packet) bool {
-	return !m.w.root.fenced.Load() && m.w.seal(to, s, p) != 0
+func (m *Messenger) send(s *session.Session, to session.Origin, p vl1.Packet) bool {
+	return !m.w.Fenced.Load() && m.w.Seal(to, s, p) != 0
 }
 
 // sendUnasked sends a packet that answers no request on this path. If the log does not have the device here, the packet counts as relayed,
 // so that the client does not return to the path: this member may have given the device up because it no longer receives.
-func (m *Messenger) sendUnasked(s *session, at *path, p vl1.Packet) bool {
-	if w := m.w; w.link != nil && !w.attachedHere(s, !at.addr.Addr().Is4()) {
+func (m *Messenger) sendUnasked(s *session.Session, at *session.Path, p vl1.Packet) bool {
+	if w := m.w; w.Link != nil && !w.AttachedHere(s, !at.Addr.Addr().Is4()) {
 		p.SetHops(1)
 	}
-	return m.send(s, at.origin, p)
+	return m.send(s, at.Origin, p)
 }
 
 // Reaches reports whether a device is attached here, so that Push and PushRefusal reach it. Any goroutine may call it.
@@ -195,27 +194,23 @@ func (r *Root) Reaches(device vl1.Address) bool {
 	if u := r.upstreamOf(device); u != nil {
 		return u.Reaches(device)
 	}
-	s := r.sessions.get(device)
-	return s != nil && s.route(r.clock()) != nil
+	s := r.shared.Sessions.Get(device)
+	return s != nil && s.Route(r.shared.Clock()) != nil
 }
-
-// showEvery is the time, in ms, between two NETWORK_CREDENTIALS. A device accepts one a second from each sender, for all networks together,
-// and drops the others.
-const showEvery = 1100
 
 // GotCredentials reports whether a device got credentials or revocations from the root so recently that it would drop more. Any goroutine may call
 // it.
 func (r *Root) GotCredentials(device vl1.Address) bool {
 	if u := r.upstreamOf(device); u != nil {
-		return u.GotCredentials(device, r.clock())
+		return u.GotCredentials(device, r.shared.Clock())
 	}
-	s := r.sessions.get(device)
-	return s != nil && s.shown(r.clock())
+	s := r.shared.Sessions.Get(device)
+	return s != nil && s.Shown(r.shared.Clock())
 }
 
 // Push sends a packet of a controller to a device that did not ask. It returns false if the device is not attached here.
 func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload []byte) bool {
-	return m.push(controller, device, func() vl1.Packet { return append(m.w.packetFrom(controller, device, verb), payload...) })
+	return m.push(controller, device, func() vl1.Packet { return append(m.w.PacketFrom(controller, device, verb), payload...) })
 }
 
 // PushWithID is [Messenger.Push], and returns the ID that the device sees on the packet. The packet leaves with a later call or with Flush,
@@ -223,7 +218,7 @@ func (m *Messenger) Push(controller, device vl1.Address, verb vl1.Verb, payload 
 func (m *Messenger) PushWithID(controller, device vl1.Address, verb vl1.Verb, payload []byte) (id uint64, ok bool) {
 	var p vl1.Packet
 	build := func() vl1.Packet {
-		p = append(m.w.packetFrom(controller, device, verb), payload...)
+		p = append(m.w.PacketFrom(controller, device, verb), payload...)
 		return p
 	}
 	if m.w.root.upstreamOf(device) != nil || !m.push(controller, device, build) {
@@ -237,20 +232,20 @@ func (m *Messenger) PushWithID(controller, device vl1.Address, verb vl1.Verb, pa
 func (m *Messenger) IsElsewhere(device vl1.Address) bool {
 	w := m.w
 	w.begin()
-	s := w.root.sessions.get(device)
-	if s == nil || w.root.upstreamOf(device) != nil || w.attachedHere(s, false) || w.attachedHere(s, true) {
+	s := w.Sessions.Get(device)
+	if s == nil || w.root.upstreamOf(device) != nil || w.AttachedHere(s, false) || w.AttachedHere(s, true) {
 		return false
 	}
-	_, other := w.elsewhere(device, nil)
+	_, other := w.Elsewhere(device, nil)
 	return other
 }
 
 // Ask sends an ECHO to a device that is attached here, unless it got one a moment ago.
 func (m *Messenger) Ask(device vl1.Address) {
 	m.w.begin()
-	if s := m.w.root.sessions.get(device); s != nil {
-		if at := s.route(m.w.now); at != nil {
-			m.w.repeatChallenge(s, at)
+	if s := m.w.Sessions.Get(device); s != nil {
+		if at := s.Route(m.w.Now); at != nil {
+			m.w.RepeatChallenge(s, at)
 		}
 	}
 }
@@ -259,7 +254,7 @@ func (m *Messenger) Ask(device vl1.Address) {
 func (m *Messenger) PushRefusal(device vl1.Address, network vl2.NetworkID, code vl1.ErrorCode) bool {
 	controller := network.Controller()
 	return m.push(controller, device, func() vl1.Packet {
-		return vl1.AppendError(m.w.packetFrom(controller, device, vl1.VerbError), refusal(network, 0, code))
+		return vl1.AppendError(m.w.PacketFrom(controller, device, vl1.VerbError), refusal(network, 0, code))
 	})
 }
 
@@ -267,70 +262,31 @@ func (m *Messenger) push(controller, device vl1.Address, packet func() vl1.Packe
 	w := m.w
 	w.begin()
 	if u := w.root.upstreamOf(device); u != nil {
-		return !w.root.fenced.Load() && u.Push(Wire{w}, packet())
+		return !w.Fenced.Load() && u.Push(Wire{w}, packet())
 	}
-	s := w.root.sessions.get(device)
+	s := w.Sessions.Get(device)
 	if s == nil {
 		return false
 	}
-	at := s.route(w.now)
+	at := s.Route(w.Now)
 	if at == nil {
 		return false
 	}
-	if _, other := w.elsewhere(device, s); other {
+	if _, other := w.Elsewhere(device, s); other {
 		return false
 	}
-	if controller == w.root.self.Address {
+	if controller == w.Self.Address {
 		p := packet()
 		if p.Verb() == vl1.VerbNetworkCredentials {
-			s.told.Store(uint32(w.now))
+			s.Told.Store(uint32(w.Now))
 		}
 		return m.sendUnasked(s, at, p)
 	}
-	c := w.contactOf(controller, s.id)
-	if c == nil || w.root.fenced.Load() {
+	c := w.contactOf(controller, s.ID)
+	if c == nil || w.Fenced.Load() {
 		return false
 	}
 	w.dropOldPath(c, at)
-	w.sealHosted(c, s, at.origin, packet())
+	w.sealHosted(c, s, at.Origin, packet())
 	return true
-}
-
-// resolver returns the owner of an IP address, if the group is the one for ARP or neighbour discovery of that address. The log has the
-// owner up to five seconds before the device subscribes. For IPv6, it finds only the root.
-func (w *worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
-	nets, id := w.root.view.State().Networks, vl2.NetworkID(g.Network)
-	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
-		return w.root.self.Address, w.root.services != nil && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
-	}
-	ip := netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)})
-	a, ok := nets.Holder(id, ip)
-	if !ok || a == asks {
-		return 0, false
-	}
-	if a == 0 { // a service or a next hop has it
-		return w.root.self.Address, w.root.services != nil
-	}
-	d, ok := nets.Device(id, a)
-	return a, ok && d.Authorized
-}
-
-// solicits reports whether the root answers for an IPv6 address that ends in these bytes, as they appear in a solicited-node group.
-func solicits(nets *network.Set, id vl2.NetworkID, last [3]byte) bool {
-	n, ok := nets.Network(id)
-	if !ok {
-		return false
-	}
-	matches := func(a netip.Addr) bool {
-		b := a.As16()
-		return a.Is6() && [3]byte(b[13:]) == last
-	}
-	for i := range n.GatewayRoutes {
-		if target := n.GatewayRoutes[i].Target; target.Addr().Is6() {
-			if _, link := n.Prober(target.Addr()); matches(link) || matches(n.NextHop(target)) {
-				return true
-			}
-		}
-	}
-	return slices.ContainsFunc(n.Services, func(s network.Service) bool { return slices.ContainsFunc(s.Addresses, matches) })
 }

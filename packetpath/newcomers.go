@@ -5,13 +5,14 @@ import (
 	"sync/atomic"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // job is a packet that waits for its turn. It has a buffer of its own.
 type job struct {
 	packet vl1.Packet
-	from   origin
+	from   session.Origin
 	atMs   int64 // when it arrived
 }
 
@@ -42,30 +43,30 @@ const (
 
 // offload queues a packet from a peer without a session. A queue worker drops the packet instead, because it already failed to admit the
 // peer.
-func (w *worker) offload(p vl1.Packet, from origin) {
+func (w *worker) offload(p vl1.Packet, from session.Origin) {
 	if w.queued {
-		w.inc(UnknownPeer)
+		w.Inc(UnknownPeer)
 		return
 	}
 	r := w.root
 	var words table.Words
-	known := r.sessions.get(p.Source()) != nil || r.view.PeerHot(p.Source(), &words) || w.planetRoot(p.Source()) != nil
+	known := w.Sessions.Get(p.Source()) != nil || w.View.PeerHot(p.Source(), &words) || w.PlanetRoot(p.Source()) != nil
 	if known && !w.contested(p) {
-		if !r.rekeys.Take(from.addr.Addr(), w.now, 1) { // anybody can send packets with the address of a known peer
-			w.inc(KnownLimited)
-			w.limitedAt(LimitRekeys, from)
+		if !r.rekeys.Take(from.Addr.Addr(), w.Now, 1) { // anybody can send packets with the address of a known peer
+			w.Inc(KnownLimited)
+			w.LimitedAt(LimitRekeys, from)
 			return
 		}
 		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
 		return
 	}
 	if p.Suite() != vl1.SuitePoly1305 { // only a HELLO contains the identity of its sender
-		w.inc(UnknownPeer)
+		w.Inc(UnknownPeer)
 		return
 	}
-	if !r.newPeers.Take(from.addr.Addr(), w.now, 1) {
-		w.inc(NewcomersLimited)
-		w.limitedAt(LimitNewIdentities, from)
+	if !r.newPeers.Take(from.Addr.Addr(), w.Now, 1) {
+		w.Inc(NewcomersLimited)
+		w.LimitedAt(LimitNewIdentities, from)
 		return
 	}
 	w.queue(r.queues.unknown, p, from, NewcomersQueued, NewcomersDropped)
@@ -84,21 +85,21 @@ func (w *worker) contested(p vl1.Packet) bool {
 	return ok && have != id
 }
 
-func (w *worker) queue(q chan<- job, p vl1.Packet, from origin, queued, dropped Counter) {
+func (w *worker) queue(q chan<- job, p vl1.Packet, from session.Origin, queued, dropped Counter) {
 	if len(q) < cap(q) { // before the copy, so that a flood stays cheap
 		select {
-		case q <- job{append(vl1.Packet(nil), p...), from, w.now}:
-			w.inc(queued)
+		case q <- job{append(vl1.Packet(nil), p...), from, w.Now}:
+			w.Inc(queued)
 			return
 		default:
 		}
 	}
-	w.inc(dropped)
+	w.Inc(dropped)
 	if q == w.root.queues.known {
-		w.limitedAt(LimitRekeyQueue, from)
+		w.LimitedAt(LimitRekeyQueue, from)
 	} else {
-		w.root.queues.noteOverflow(w.now)
-		w.limitedAt(LimitValidationQueue, from)
+		w.root.queues.noteOverflow(w.Now)
+		w.LimitedAt(LimitValidationQueue, from)
 	}
 }
 
@@ -123,9 +124,9 @@ func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
 			return
 		case j := <-q:
 			w.begin()
-			w.budget, w.arrivedMs = len(j.packet), j.atMs
-			if q == w.root.queues.unknown && w.root.queues.isStale(&j, w.now) {
-				w.inc(NewcomersDropped)
+			w.Budget, w.arrivedMs = len(j.packet), j.atMs
+			if q == w.root.queues.unknown && w.root.queues.isStale(&j, w.Now) {
+				w.Inc(NewcomersDropped)
 			} else {
 				w.newPeer(j.packet, j.from)
 			}
@@ -135,16 +136,15 @@ func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
 }
 
 // newPeer handles a packet from a peer that had no session when the packet arrived.
-func (w *worker) newPeer(p vl1.Packet, from origin) {
-	r := w.root
-	if p.Dest() != r.self.Address {
+func (w *worker) newPeer(p vl1.Packet, from session.Origin) {
+	if p.Dest() != w.Self.Address {
 		w.toHosted(p, from)
 		return
 	}
 	if p.Suite() == vl1.SuitePoly1305 && p.Extended() {
 		var err error
-		if p, err = vl1.DearmorExtended(p, r.self); err != nil || p.Verb() != vl1.VerbHello {
-			w.inc(BadMAC)
+		if p, err = vl1.DearmorExtended(p, w.Self); err != nil || p.Verb() != vl1.VerbHello {
+			w.Inc(BadMAC)
 			return
 		}
 	}
@@ -153,25 +153,25 @@ func (w *worker) newPeer(p vl1.Packet, from origin) {
 		protocol, said, err := vl1.PeekHello(p)
 		switch {
 		case err != nil || said.Address != p.Source():
-			w.inc(Junk)
+			w.Inc(Junk)
 			return
 		case protocol < vl1.MinProtocol:
-			w.inc(HelloOld)
+			w.Inc(HelloOld)
 			return
 		}
 		id = said
 	} else if have, ok := w.identity(p.Source()); ok {
 		id = have
 	} else {
-		w.inc(UnknownPeer)
+		w.Inc(UnknownPeer)
 		return
 	}
 
-	s := r.sessionOrParked(id.Address)
-	if s == nil || s.id != id {
+	s := w.standbys.SessionOrParked(id.Address)
+	if s == nil || s.ID != id {
 		s = w.admit(id, p, from)
-	} else if vl1.Dearmor(p, &s.key) != nil {
-		w.inc(BadMAC)
+	} else if vl1.Dearmor(p, &s.Key) != nil {
+		w.Inc(BadMAC)
 		return
 	}
 	if s != nil {
@@ -181,16 +181,15 @@ func (w *worker) newPeer(p vl1.Packet, from origin) {
 
 // admit checks a packet with a new key, and the identity if the cluster does not know it, and adds the session. It starts with the cheapest
 // check: key agreement, MAC, then the memory-hard hash. It returns nil if a check fails; otherwise p is decrypted.
-func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
-	r := w.root
-	key, err := r.self.Agree(&id.Key)
+func (w *worker) admit(id vl1.Identity, p vl1.Packet, from session.Origin) *session.Session {
+	key, err := w.Self.Agree(&id.Key)
 	if err != nil {
-		w.inc(NewcomersInvalid)
+		w.Inc(NewcomersInvalid)
 		return nil
 	}
 	helloID := p.ID()
 	if vl1.Dearmor(p, &key) != nil {
-		w.inc(BadMAC)
+		w.Inc(BadMAC)
 		return nil
 	}
 	have, known := w.identity(id.Address)
@@ -198,34 +197,21 @@ func (w *worker) admit(id vl1.Identity, p vl1.Packet, from origin) *session {
 		if !w.validate(&id) {
 			return nil
 		}
-		if s := r.sessions.get(id.Address); s != nil && s.id != id && s.marks.has(markAssumed) {
-			r.sessions.remove(s) // the file of the root that was taken over is damaged
+		if s := w.Sessions.Get(id.Address); s != nil && s.ID != id && s.Marks.Has(session.MarkAssumed) {
+			w.Sessions.Remove(s) // the file of the root that was taken over is damaged
 		}
 		if have, known = w.identity(id.Address); known && have != id {
 			w.refuseCollision(id, &key, helloID, from)
 			return nil
 		}
 	}
-	s := w.addSession(w.newSession(id, key), from, p.Suite() == vl1.SuitePoly1305)
-	if s == nil || s.id != id {
-		w.inc(SessionsFull)
+	s := w.addSession(w.NewSession(id, key), from, p.Suite() == vl1.SuitePoly1305)
+	if s == nil || s.ID != id {
+		w.Inc(SessionsFull)
 		return nil
 	}
 	if !known {
-		w.inc(NewcomersAccepted)
-	}
-	return s
-}
-
-// newSession returns a session with what the log knows about its peer.
-func (w *worker) newSession(id vl1.Identity, key vl1.Key) *session {
-	s := &session{id: id, key: key}
-	var rec table.Record
-	if state := w.root.view.State(); state.PeerKeyless(id.Address, &rec) {
-		s.takeVersion(&rec)
-		at, _ := attachedAnywhere(state, &rec)
-		wasServed := rec.V4.IsValid() || rec.V6.IsValid()
-		s.marks.set(markLostPartners, wasServed && (at == 0 || at == w.root.member)) // another member would send them
+		w.Inc(NewcomersAccepted)
 	}
 	return s
 }
@@ -236,7 +222,7 @@ func (w *worker) validate(id *vl1.Identity) bool {
 		w.root.hashing()
 	}
 	if w.hasher.Validate(id) != nil {
-		w.inc(NewcomersInvalid)
+		w.Inc(NewcomersInvalid)
 		return false
 	}
 	w.begin() // the hash took some time
@@ -245,15 +231,14 @@ func (w *worker) validate(id *vl1.Identity) bool {
 
 // refuseCollision sends the error that makes a client discard its identity, because another peer has its address. Call it only if both
 // identities are valid, and the client has proved that it owns its identity.
-func (w *worker) refuseCollision(id vl1.Identity, key *vl1.Key, helloID uint64, from origin) {
-	r := w.root
-	if !r.pairs.Due(id.Address, r.self.Address, w.now, collisionEvery) {
+func (w *worker) refuseCollision(id vl1.Identity, key *vl1.Key, helloID uint64, from session.Origin) {
+	if !w.Pairs.Due(id.Address, w.Self.Address, w.Now, collisionEvery) {
 		return
 	}
-	p := w.packet(id.Address, vl1.VerbError)
+	p := w.Packet(id.Address, vl1.VerbError)
 	p = vl1.AppendError(p, &vl1.ErrorMessage{InRe: vl1.VerbHello, InReID: helloID, Code: vl1.ErrorIdentityCollision})
-	if len(p) <= w.budget {
-		w.inc(Collisions)
-		w.sealWith(from, key, vl1.SuiteSalsa, p)
+	if len(p) <= w.Budget {
+		w.Inc(Collisions)
+		w.SealWith(from, key, vl1.SuiteSalsa, p)
 	}
 }

@@ -1,10 +1,10 @@
 package packetpath
 
 import (
-	"net/netip"
-
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -22,45 +22,42 @@ const (
 )
 
 // worldsFor returns the worlds that are newer than those in a HELLO, or nil. It may allocate, because that is rare.
-func (w *worker) worldsFor(s *session, h *vl1.Hello, state *fsm.State) []byte {
+func (w *worker) worldsFor(s *session.Session, h *vl1.Hello, state *fsm.State) []byte {
 	var worlds []byte
 	p := state.Planet
 	if p != nil && h.HasPlanet && h.PlanetID == p.World.ID && h.PlanetTimestamp < p.World.Timestamp {
 		worlds = append(worlds, p.Raw...)
-		w.inc(WorldsSent)
+		w.Inc(WorldsSent)
 	}
 	for _, held := range h.Moons[:h.MoonCount] {
 		moon, ok := w.root.moon(held.ID)
 		if ok && held.Type == vl1.WorldMoon && held.Timestamp < moon.Timestamp && len(worlds)+len(moon.Raw) <= maxWorlds {
 			worlds = append(worlds, moon.Raw...)
-			w.inc(WorldsSent)
+			w.Inc(WorldsSent)
 		}
 	}
 	if worlds != nil {
-		s.worlds.set(w.now)
+		s.Worlds.Set(w.Now)
 	}
 	return worlds
 }
 
 // lateWorlds sends the worlds that the sender of a HELLO needs, once its path is confirmed.
-func (w *worker) lateWorlds(s *session, at *path) {
-	s.mu.Lock()
-	h := at.hello
-	at.hello = nil
-	s.mu.Unlock()
-	if h == nil || w.now-h.at > lateWorldsMax {
+func (w *worker) lateWorlds(s *session.Session, at *session.Path) {
+	h := at.Hello.Swap(nil)
+	if h == nil || w.Now-h.At > lateWorldsMax {
 		return
 	}
-	w.sendWorlds(s, at, h.id, h.worlds)
+	w.sendWorlds(s, at, h.ID, h.Worlds)
 }
 
 // sendWorlds sends worlds as a further answer to a request, and checks whether a planet among them arrived.
-func (w *worker) sendWorlds(s *session, at *path, request uint64, worlds []byte) {
-	ok := w.okHello(s.protocol(), uint64(w.now), at.addr)
+func (w *worker) sendWorlds(s *session.Session, at *session.Path, request uint64, worlds []byte) {
+	ok := w.okHello(s.Protocol(), uint64(w.Now), at.Addr)
 	ok.Worlds = worlds
-	p := vl1.AppendOKHello(w.packet(s.id.Address, vl1.VerbOK), request, &ok)
+	p := vl1.AppendOKHello(w.Packet(s.ID.Address, vl1.VerbOK), request, &ok)
 	p.SetHops(1) // with hops 0, the client would compute a latency from the time of the request
-	w.answer(at.origin, s, p)
+	w.Answer(at.Origin, s, p)
 	if w.planetUnconfirmed(s) {
 		w.askPlanet(s, at)
 	}
@@ -68,101 +65,74 @@ func (w *worker) sendWorlds(s *session, at *path, request uint64, worlds []byte)
 
 // updatePlanet sends the current planet to a client with an older one. It uses each request only once: a client that does not take the planet gets
 // it again after its next request.
-func (w *worker) updatePlanet(s *session) {
-	p, has := w.root.view.State().Planet, s.planet.Load()
-	if p == nil || has == 0 || has >= p.World.Timestamp || s.worlds.since(w.now) < w.root.limits.PlanetInterval.Milliseconds() {
+func (w *worker) updatePlanet(s *session.Session) {
+	p, has := w.View.State().Planet, s.Planet.Load()
+	if p == nil || has == 0 || has >= p.World.Timestamp || s.Worlds.Since(w.Now) < w.Limits.PlanetInterval.Milliseconds() {
 		return
 	}
-	if w.isRoot(s.id) {
+	if w.IsRoot(s.ID) {
 		return // it asks by itself, from ports that it closes again; a planet sent there would use up the turn of its next question
 	}
-	at := s.route(w.now)
+	at := s.Route(w.Now)
 	if at == nil {
 		return
 	}
-	if _, ok := w.elsewhere(s.id.Address, s); ok {
+	if _, ok := w.Elsewhere(s.ID.Address, s); ok {
 		return // the member that serves the peer does the same
 	}
-	if s.request.Load() == 0 {
+	if s.Request.Load() == 0 {
 		w.nudge(s, at, p)
 		return
 	}
-	if !w.root.pacer.Take(pace.Planets, 1, w.now) {
+	if !w.Pacer.Take(pace.Planets, 1, w.Now) {
 		return
 	}
-	s.worlds.set(w.now)
-	s.nudged.set(w.now)
-	w.inc(WorldsSent)
-	w.budget = unlimited
-	w.sendWorlds(s, at, s.request.Swap(0), p.Raw)
+	s.Worlds.Set(w.Now)
+	s.Nudged.Set(w.Now)
+	w.Inc(WorldsSent)
+	w.Budget = core.Unlimited
+	w.sendWorlds(s, at, s.Request.Swap(0), p.Raw)
 }
 
 // nudge makes a client send an ECHO to this member. A planet from after the last nudge does not wait: it may lead to a restored root.
-func (w *worker) nudge(s *session, at *path, p *fsm.Planet) {
+func (w *worker) nudge(s *session.Session, at *session.Path, p *fsm.Planet) {
 	pause := int64(nudgeEvery)
-	if age := w.now - int64(p.World.Timestamp); age >= 0 && age < s.nudged.since(w.now) {
-		pause = w.root.limits.PlanetInterval.Milliseconds()
+	if age := w.Now - int64(p.World.Timestamp); age >= 0 && age < s.Nudged.Since(w.Now) {
+		pause = w.Limits.PlanetInterval.Milliseconds()
 	}
-	if s.nudged.since(w.now) < pause {
+	if s.Nudged.Since(w.Now) < pause {
 		return
 	}
-	where, ok := w.root.ownEndpoint(at, !at.addr.Addr().Is4() && !at.tcp)
-	if ok && w.root.pacer.Take(pace.Planets, 1, w.now) {
-		s.nudged.set(w.now)
-		w.rendezvous(s, at, w.root.self.Address, where)
+	where, ok := w.OwnEndpoint(at, !at.Addr.Addr().Is4() && !at.TCP)
+	if ok && w.Pacer.Take(pace.Planets, 1, w.Now) {
+		s.Nudged.Set(w.Now)
+		w.Rendezvous(s, at, w.Self.Address, where)
 	}
 }
 
 // planetUnconfirmed reports whether a client was sent a planet, and has not shown yet that it has it.
-func (w *worker) planetUnconfirmed(s *session) bool {
-	p := w.root.view.State().Planet
-	return p != nil && s.worlds.ms() != 0 && s.planet.Load() < p.World.Timestamp
+func (w *worker) planetUnconfirmed(s *session.Session) bool {
+	p := w.View.State().Planet
+	return p != nil && s.Worlds.Ms() != 0 && s.Planet.Load() < p.World.Timestamp
 }
 
 // askPlanet sends a HELLO, which the client answers with its planet.
-func (w *worker) askPlanet(s *session, at *path) {
-	if w.manager || !s.away(at.addr.Addr(), w.now) {
-		w.challengeWithHello(s, at)
+func (w *worker) askPlanet(s *session.Session, at *session.Path) {
+	if w.SendsToLeaving || !s.Away(at.Addr.Addr(), w.Now) {
+		w.ChallengeWithHello(s, at)
 	}
-}
-
-// challengeWithHello sends a HELLO whose answer confirms the path, like the answer to an ECHO.
-func (w *worker) challengeWithHello(s *session, at *path) { w.challengeWithReport(s, at, at.addr) }
-
-// challengeWithReport is the same, but reports seen as the external endpoint of the peer.
-func (w *worker) challengeWithReport(s *session, at *path, seen netip.AddrPort) {
-	at.earlierID.Store(at.echoID.Load())
-	at.earlier.Store(at.echoed.Swap(w.now))
-	at.echoID.Store(w.sendHelloReporting(at.origin, s, seen))
-	w.inc(Challenges)
-}
-
-// sendHello sends a HELLO as another client would, and returns the packet ID. Clients of all versions answer it, without a rate limit. The
-// answer has their version, and their planet if it is newer than the one in s.
-func (w *worker) sendHello(to origin, s *session) uint64 { return w.sendHelloReporting(to, s, to.addr) }
-
-func (w *worker) sendHelloReporting(to origin, s *session, seen netip.AddrPort) uint64 {
-	r := w.root
-	h := vl1.Hello{
-		Protocol: ProtocolVersion, Major: r.version.Major, Minor: r.version.Minor, Revision: r.version.Revision,
-		Clock: uint64(w.now), Identity: r.self.Identity, SentTo: seen,
-	}
-	if p := r.view.State().Planet; p != nil {
-		h.HasPlanet, h.PlanetID, h.PlanetTimestamp = true, p.World.ID, s.planet.Load()
-	}
-	return w.sealWith(to, &s.key, vl1.SuitePoly1305, vl1.AppendHello(w.packet(s.id.Address, vl1.VerbHello), &h, &s.key))
 }
 
 // helloAnswered records the version and the planet in the answer to a HELLO of this member. It reports whether they changed.
-func (w *worker) helloAnswered(s *session, body []byte) (news bool) {
+func (w *worker) helloAnswered(s *session.Session, body []byte) (news bool) {
 	var ok vl1.OKHello
 	if vl1.DecodeOKHello(body, &ok) != nil {
-		w.inc(BadPacket)
+		w.Inc(BadPacket)
 		return false
 	}
-	version := packVersion(ok.Protocol, ok.Major, ok.Minor, ok.Revision)
-	news = s.version.Swap(version) != version
-	p := w.root.view.State().Planet
+	version := session.PackVersion(ok.Protocol, ok.Major, ok.Minor, ok.Revision)
+	news = s.Version.Swap(version) != version
+	p := w.View.State().Planet
 	if p == nil || len(ok.Worlds) == 0 {
 		return news
 	}
@@ -170,5 +140,5 @@ func (w *worker) helloAnswered(s *session, body []byte) (news bool) {
 	if err != nil || has.Type != vl1.WorldPlanet || has.ID != p.World.ID {
 		return news
 	}
-	return s.planet.Swap(has.Timestamp) != has.Timestamp || news
+	return s.Planet.Swap(has.Timestamp) != has.Timestamp || news
 }

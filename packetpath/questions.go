@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -14,8 +15,8 @@ import (
 const questionQueue = 256
 
 type question struct {
-	s       *session
-	from    origin
+	s       *session.Session
+	from    session.Origin
 	id      uint64
 	payload []byte
 }
@@ -26,15 +27,15 @@ func (r *Root) SetAnswers(answer func(question []byte) []byte) {
 	r.answer, r.questions = answer, make(chan question, questionQueue)
 }
 
-func (w *worker) question(s *session, at *path, p vl1.Packet, from origin) {
-	if w.root.questions == nil || at == nil || !at.confirmed.Load() || !w.isRoot(s.id) {
-		w.inc(Ignored)
+func (w *worker) question(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
+	if w.root.questions == nil || at == nil || !at.Confirmed.Load() || !w.IsRoot(s.ID) {
+		w.Inc(Ignored)
 		return
 	}
 	select {
 	case w.root.questions <- question{s, from, p.ID(), bytes.Clone(p.Payload())}:
 	default:
-		w.inc(Ignored) // the root repeats it
+		w.Inc(Ignored) // the root repeats it
 	}
 }
 
@@ -46,7 +47,7 @@ func (w *worker) answerQuestions(ctx context.Context) {
 		case q := <-w.root.questions:
 			if answer := w.root.answer(q.payload); answer != nil && len(answer) <= maxEcho {
 				w.begin()
-				w.seal(q.from, q.s, append(vl1.AppendOK(w.packet(q.s.id.Address, vl1.VerbOK), vl1.VerbUserMessage, q.id), answer...))
+				w.Seal(q.from, q.s, append(vl1.AppendOK(w.Packet(q.s.ID.Address, vl1.VerbOK), vl1.VerbUserMessage, q.id), answer...))
 				w.end()
 			}
 		}

@@ -14,6 +14,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -93,7 +95,7 @@ func DecodeKnownPeers(b []byte) (all []KnownPeer, err error) {
 // reconnector contacts peers. It belongs to the goroutine of [Root.Reconnect].
 type reconnector struct {
 	w        *worker
-	prepared *sessionTable
+	prepared *session.Table
 	attempts []attempt // sorted by due
 	known    []KnownPeer
 	answered int
@@ -102,7 +104,7 @@ type reconnector struct {
 
 // attempt is a peer that was contacted and has not answered yet.
 type attempt struct {
-	s     *session
+	s     *session.Session
 	due   int64 // ms, of the next HELLO
 	count int
 	keep  bool // the session stays prepared after the last HELLO, because the log does not know the peer
@@ -117,7 +119,7 @@ type formerPeer struct {
 // Reconnect contacts the peers that this member served before it started, and returns how many answered. It returns when those peers are
 // served and in the log, or with an error when ctx ends. Call it once, when the log shows this member as up.
 func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, err error) {
-	c := &reconnector{w: r.newWorker(0), prepared: newSessionTable(math.MaxInt), known: known}
+	c := &reconnector{w: r.newWorker(0), prepared: session.NewTable(math.MaxInt), known: known}
 	r.prepared.Store(c.prepared)
 	defer r.prepared.Store(nil)
 	var validating sync.WaitGroup
@@ -140,7 +142,7 @@ func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, 
 		case <-tick.C:
 		}
 		c.w.begin()
-		if !r.fenced.Load() {
+		if !r.shared.Fenced.Load() {
 			c.contact()
 		}
 		c.w.end()
@@ -150,67 +152,66 @@ func (r *Root) Reconnect(ctx context.Context, known []KnownPeer) (answered int, 
 
 // contact sends the HELLOs that are due, retries first.
 func (c *reconnector) contact() {
-	for len(c.attempts) > 0 && c.attempts[0].due <= c.w.now {
+	for len(c.attempts) > 0 && c.attempts[0].due <= c.w.Now {
 		g := c.attempts[0]
 		c.attempts = c.attempts[1:]
 		switch {
-		case c.prepared.get(g.s.id.Address) != g.s:
+		case c.prepared.Get(g.s.ID.Address) != g.s:
 			c.answered++
 		case g.count < maxAttempts:
 			c.send(g)
 		case !g.keep:
-			c.prepared.remove(g.s)
+			c.prepared.Remove(g.s)
 		}
 	}
 	for ; len(c.known) > 0 && c.hasBudget(); c.known = c.known[1:] {
 		p := &c.known[0]
 		var rec table.Record
-		if c.w.root.view.Peer(p.Identity.Address, &rec) && (rec.V4.IsValid() || rec.V6.IsValid()) {
+		if c.w.View.Peer(p.Identity.Address, &rec) && (rec.V4.IsValid() || rec.V6.IsValid()) {
 			continue // the record in the log is newer; a record without an endpoint does not count
 		}
 		if s := c.prepare(p.Identity, p.Endpoints[:min(len(p.Endpoints), maxKnownPaths)]...); s != nil {
-			s.marks.set(markAssumed, true)
+			s.Marks.Set(session.MarkAssumed, true)
 			if p.Protocol != 0 {
-				s.version.Store(packVersion(p.Protocol, p.Major, p.Minor, p.Revision))
+				s.Version.Store(session.PackVersion(p.Protocol, p.Major, p.Minor, p.Revision))
 			}
 			c.send(attempt{s: s, keep: true})
 		}
 	}
 	for ; len(c.before) > 0 && c.hasBudget(); c.before = c.before[:len(c.before)-1] {
 		var rec table.Record
-		state := c.w.root.view.State()
-		if !state.Peer(c.before[len(c.before)-1].address, &rec) || !servedBefore(state, &rec, c.w.root.member) {
+		state := c.w.View.State()
+		if !state.Peer(c.before[len(c.before)-1].address, &rec) || !servedBefore(state, &rec, c.w.Member) {
 			continue
 		}
 		if s := c.prepare(vl1.Identity{Address: rec.Address, Key: rec.Key}, rec.V4, rec.V6); s != nil {
-			s.planet.Store(rec.Planet)
-			s.takeVersion(&rec)
+			s.Planet.Store(rec.Planet)
+			s.TakeVersion(&rec)
 			c.send(attempt{s: s})
 		}
 	}
 }
 
-func (c *reconnector) hasBudget() bool { return c.w.root.pacer.Allows(pace.Reconnect, c.w.now) }
+func (c *reconnector) hasBudget() bool { return c.w.Pacer.Allows(pace.Reconnect, c.w.Now) }
 
 // prepare adds the prepared session of a peer. It returns nil if the peer has a session already, or no endpoint that this member can reach.
-func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *session {
-	r := c.w.root
-	if r.sessions.get(id.Address) != nil {
+func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *session.Session {
+	if c.w.Sessions.Get(id.Address) != nil {
 		return nil
 	}
-	s := &session{id: id}
-	s.marks.set(markLostPartners, true)
+	s := &session.Session{ID: id}
+	s.Marks.Set(session.MarkLostPartners, true)
 	for _, to := range endpoints {
-		for port := range r.portsFor(to) {
-			s.add(origin{addr: to, port: port})
+		for port := range c.w.PortsFor(to) {
+			s.AddPath(session.Origin{Addr: to, Port: port})
 		}
 	}
-	if len(s.paths) == 0 {
+	if !s.HasPaths() {
 		return nil
 	}
-	r.pacer.Spend(pace.Reconnect)
+	c.w.Pacer.Spend(pace.Reconnect)
 	var err error
-	if s.key, err = r.self.Agree(&id.Key); err != nil || c.prepared.insert(s) != s {
+	if s.Key, err = c.w.Self.Agree(&id.Key); err != nil || c.prepared.Insert(s) != s {
 		return nil
 	}
 	return s
@@ -218,38 +219,31 @@ func (c *reconnector) prepare(id vl1.Identity, endpoints ...netip.AddrPort) *ses
 
 // send sends a HELLO on all paths of a peer.
 func (c *reconnector) send(g attempt) {
-	g.s.mu.Lock()
-	for _, at := range g.s.paths {
-		c.w.challengeWithHello(g.s, at)
+	for _, at := range g.s.AllPaths(nil) {
+		c.w.ChallengeWithHello(g.s, at)
 	}
-	g.s.mu.Unlock()
 	g.count++
-	g.due = c.w.now + attemptEvery
+	g.due = c.w.Now + attemptEvery
 	c.attempts = append(c.attempts, g)
 }
 
 // preparedFor returns the prepared session of a peer, or nil.
-func (r *Root) preparedFor(a vl1.Address) *session {
+func (r *Root) preparedFor(a vl1.Address) *session.Session {
 	if t := r.prepared.Load(); t != nil {
-		return t.get(a)
+		return t.Get(a)
 	}
 	return nil
 }
 
 // activate turns a prepared session into a regular one, after a packet with a valid MAC. It returns nil if that fails.
-func (w *worker) activate(s *session, from origin) *session {
+func (w *worker) activate(s *session.Session, from session.Origin) *session.Session {
 	r := w.root
-	if t := r.prepared.Load(); t == nil || !t.remove(s) {
-		return r.sessions.get(s.id.Address) // another worker was faster
+	if t := r.prepared.Load(); t == nil || !t.Remove(s) {
+		return w.Sessions.Get(s.ID.Address) // another worker was faster
 	}
-	s.mu.Lock()
-	s.paths = slices.DeleteFunc(s.paths, func(p *path) bool { return p.addr != from.addr || p.port != from.port })
-	for _, p := range s.paths {
-		p.origin = from // add the local address that the peer uses
-	}
-	s.mu.Unlock()
+	s.KeepOnly(from)
 	if s = w.addSession(s, from, false); s == nil {
-		w.inc(SessionsFull)
+		w.Inc(SessionsFull)
 	}
 	return s
 }
@@ -257,10 +251,10 @@ func (w *worker) activate(s *session, from origin) *session {
 // formerPeers returns the peers that this member served before it started. It stops at the number that can be contacted before they all
 // return by themselves.
 func (w *worker) formerPeers(ctx context.Context) (all []formerPeer) {
-	state := w.root.view.State()
+	state := w.View.State()
 	each := func(f func(formerPeer)) {
-		scanPeers(ctx, state, func(r *table.Record) {
-			if servedBefore(state, r, w.root.member) {
+		placement.ScanPeers(ctx, state, func(r *table.Record) {
+			if servedBefore(state, r, w.Member) {
 				f(formerPeer{r.Address, r.LastSeen})
 			}
 		})
@@ -288,7 +282,7 @@ func servedBefore(state *fsm.State, r *table.Record, self table.MemberID) (yes b
 		if ok && at != self {
 			return false // another member serves it
 		}
-		yes = yes || at == self && endpointOf(r, v6).IsValid()
+		yes = yes || at == self && placement.EndpointOf(r, v6).IsValid()
 	}
 	return yes && r.LastSeen > state.RestoredSeconds()
 }
@@ -302,13 +296,13 @@ func (w *worker) validateKnown(ctx context.Context, known []KnownPeer) {
 		missing[i] = known[i].Identity.Address
 	}
 	w.begin()
-	for until := w.now + reconnectFor; len(missing) > 0 && w.now < until && wait.For(ctx, validateTick); w.begin() {
+	for until := w.Now + reconnectFor; len(missing) > 0 && w.Now < until && wait.For(ctx, validateTick); w.begin() {
 		missing = slices.DeleteFunc(missing, func(a vl1.Address) bool {
-			s := w.root.sessions.get(a)
+			s := w.Sessions.Get(a)
 			if s == nil || ctx.Err() != nil {
 				return false
 			}
-			if s.marks.has(markAssumed) {
+			if s.Marks.Has(session.MarkAssumed) {
 				w.validateAssumed(s)
 			}
 			return true
@@ -317,13 +311,13 @@ func (w *worker) validateKnown(ctx context.Context, known []KnownPeer) {
 }
 
 // validateAssumed validates the identity of one session, and reports the peer to the log.
-func (w *worker) validateAssumed(s *session) {
-	if !w.validate(&s.id) {
-		w.root.sessions.remove(s) // the owner of the address will send a HELLO
+func (w *worker) validateAssumed(s *session.Session) {
+	if !w.validate(&s.ID) {
+		w.Sessions.Remove(s) // the owner of the address will send a HELLO
 		return
 	}
-	s.marks.set(markAssumed, false)
-	w.inc(NewcomersAccepted)
-	w.placeAll(s)
+	s.Marks.Set(session.MarkAssumed, false)
+	w.Inc(NewcomersAccepted)
+	w.handoffs.PlaceAll(s)
 	w.end()
 }

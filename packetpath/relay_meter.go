@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -20,8 +21,8 @@ type RelayedPair struct {
 // of the express lane, and of pairs that its table has no room for. Any goroutine may call it.
 func (r *Root) MeasureRelay(ctx context.Context, d time.Duration) (pairs []RelayedPair, others uint64) {
 	inLane := func() (bytes uint64) {
-		if r.lane != nil {
-			_, bytes = r.lane.Relayed()
+		if r.shared.Lane != nil {
+			_, bytes = r.shared.Lane.Relayed()
 		}
 		return bytes
 	}
@@ -49,13 +50,13 @@ type meterSlot struct{ key, from, to, packets, bytes atomic.Uint64 }
 func (m *relayMeter) count(b []byte, isHead bool) {
 	const mostTries = 8
 	p := vl1.Packet(b) // a fragment has the ID and the receiver in the same places
-	sender, to := &m.heads[mix(p.ID())%uint64(len(m.heads))], uint64(p.Dest())
+	sender, to := &m.heads[placement.Mix(p.ID())%uint64(len(m.heads))], uint64(p.Dest())
 	from := sender.Load()
 	if isHead {
 		from = uint64(p.Source())
 		sender.Store(from)
 	}
-	key := mix(mix(from)^to) | 1
+	key := placement.Mix(placement.Mix(from)^to) | 1
 	for i := uint64(0); from != 0 && i < mostTries; i++ {
 		s := &m.slots[(key>>1+i)%uint64(len(m.slots))]
 		if s.key.Load() == 0 && s.key.CompareAndSwap(0, key) {

@@ -1,10 +1,12 @@
 package packetpath
 
+import "github.com/rootd/rootd/packetpath/internal/session"
+
 // request asks the maintenance loop to test a path.
 type request struct {
-	s  *session
+	s  *session.Session
 	v6 bool
-	at *path // nil: the path of the family v6, unless that was just heard
+	at *session.Path // nil: the path of the family v6, unless that was just heard
 }
 
 // request queues a test, or drops it if too many are waiting. Its cause recurs: the next relayed packet, keepalive or visit asks again.
@@ -12,7 +14,7 @@ func (w *worker) request(q request) {
 	select {
 	case w.root.requests <- q:
 	default:
-		w.inc(RoamsDropped)
+		w.Inc(RoamsDropped)
 	}
 }
 

@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -24,22 +26,11 @@ const (
 	decisionsPerTick = 20_000
 )
 
-// resetTarget is a device in the queue of resets.
-type resetTarget struct {
-	s  *session
-	at *path // the path that the sign names; nil: the one that relays use
-}
-
-// reportSign reports a sign that a device may need a reset. at may be nil. Any worker may call it.
-func (r *Root) reportSign(why reset.Reason, s *session, at *path) {
-	r.resets.Add(&s.reach, resetTarget{s, at}, why)
-}
-
 // resetter takes signs from the queue, and sends their resets. The maintenance loop owns it.
 type resetter struct {
 	w             *worker
 	checks        *checks
-	attempts      map[*session]*deviceReset
+	attempts      map[*session.Session]*deviceReset
 	mostAttempts  int
 	decisionsLeft int // in this tick
 	sweep         sweep
@@ -48,26 +39,25 @@ type resetter struct {
 // deviceReset is the reset of a device, with its path.
 type deviceReset struct {
 	reset.Attempt
-	s       *session
-	offered *path // nil: the reset follows the path that relays use
-	v6      bool  // the family of that path
+	s       *session.Session
+	offered *session.Path // nil: the reset follows the path that relays use
+	v6      bool          // the family of that path
 }
 
 func newResetter(w *worker, c *checks) *resetter {
-	return &resetter{w: w, checks: c, attempts: map[*session]*deviceReset{}, mostAttempts: resetsAtOnce, decisionsLeft: decisionsPerTick}
+	return &resetter{w: w, checks: c, attempts: map[*session.Session]*deviceReset{}, mostAttempts: resetsAtOnce, decisionsLeft: decisionsPerTick}
 }
 
 func (r *resetter) isIdle() bool {
-	root := r.w.root
-	return len(r.attempts) == 0 && root.resets.Len() == 0 && !r.sweep.isRunning() && !root.resets.HasSweep() && root.signsOut.IsIdle()
+	return len(r.attempts) == 0 && r.w.Resets.Len() == 0 && !r.sweep.isRunning() && !r.w.Resets.HasSweep() && r.w.SignsOut.IsIdle()
 }
 
 // tick goes on with the resets that are running, and begins new ones.
 func (r *resetter) tick() {
-	r.mostAttempts, r.decisionsLeft = max(resetsAtOnce, resetsLastFor*r.w.root.pacer.Rate(pace.Resets)), decisionsPerTick
+	r.mostAttempts, r.decisionsLeft = max(resetsAtOnce, resetsLastFor*r.w.Pacer.Rate(pace.Resets)), decisionsPerTick
 	for s, a := range r.attempts {
 		r.advance(a)
-		if a.IsOver(r.w.now) {
+		if a.IsOver(r.w.Now) {
 			delete(r.attempts, s)
 		}
 	}
@@ -78,36 +68,36 @@ func (r *resetter) tick() {
 
 // drain decides about the signs in the queue, as far as there is room. The rest waits for the next tick.
 func (r *resetter) drain() {
-	for r.w.root.resets.Len() > 0 && len(r.attempts) < r.mostAttempts && r.hasBudget() {
+	for r.w.Resets.Len() > 0 && len(r.attempts) < r.mostAttempts && r.hasBudget() {
 		least := reset.DirectPath
 		if r.hasRoomForPrecautions() {
 			least = reset.Precaution
 		}
-		e, ok := r.w.root.resets.Take(least)
+		e, ok := r.w.Resets.Take(least)
 		if !ok {
 			return
 		}
 		r.decisionsLeft--
-		r.decide(e.Reason, e.Target.s, e.Target.at)
+		r.decide(e.Reason, e.Target.S, e.Target.At)
 	}
 }
 
 func (r *resetter) hasBudget() bool {
-	return r.decisionsLeft > 0 && r.w.root.pacer.Allows(pace.Resets, r.w.now)
+	return r.decisionsLeft > 0 && r.w.Pacer.Allows(pace.Resets, r.w.Now)
 }
 
 func (r *resetter) hasRoomForPrecautions() bool { return len(r.attempts) < r.mostAttempts/2 }
 
-func (r *resetter) decide(why reset.Reason, s *session, at *path) {
+func (r *resetter) decide(why reset.Reason, s *session.Session, at *session.Path) {
 	w, families := r.w, reset.Both
 	if at == nil {
-		at = s.workingPath(w.now)
+		at = s.WorkingPath(w.Now)
 	} else if why == reset.PeerRoamed { // the other signs do not tell which family has the dead path
 		families = familiesOf(at)
 	}
 	device, member := r.device(s, at)
 	decision := reset.Decide(why, device, r.member(s))
-	s.reach.Note(why, decision)
+	s.Reach.Note(why, decision)
 	if why.Rule().NeedsKeepalive && device.Client == reset.Current {
 		r.checks.add(reset.KeepaliveOverdue, check{s: s, hasArrived: true})
 	}
@@ -118,88 +108,88 @@ func (r *resetter) decide(why reset.Reason, s *session, at *path) {
 	case reset.Begin:
 		r.begin(why, s, at, families)
 	case reset.PassOn:
-		w.sendSign(member, reset.Sign{Device: s.id.Address, Reason: reset.PassedOn})
+		w.SendSign(member, reset.Sign{Device: s.ID.Address, Reason: reset.PassedOn})
 	case reset.AwaitNext:
-		r.checks.add(reset.SecondOverdue-s.reach.SinceKeepalive(w.now), check{s: s, stopped: at})
+		r.checks.add(reset.SecondOverdue-s.Reach.SinceKeepalive(w.Now), check{s: s, stopped: at})
 	case reset.Drop, reset.Owe, reset.Spare: // the record has noted it
 	}
 }
 
 // device returns what is known of a device, and the member that has it if that is another one. at may be nil.
-func (r *resetter) device(s *session, at *path) (d reset.Device, other table.MemberID) {
+func (r *resetter) device(s *session.Session, at *session.Path) (d reset.Device, other table.MemberID) {
 	w := r.w
-	d = s.reach.Device(w.around.withdrawnMs, w.now)
+	d = s.Reach.Device(w.Around.WithdrawnMs, w.Now)
 	switch {
-	case !w.isClient(s):
+	case !w.IsClient(s):
 		d.Client = reset.NoClient
-	case !s.settled():
+	case !s.Settled():
 		d.Client = reset.Old
 	}
 	switch {
 	case at == nil:
 		d.Line = reset.NoPath
-	case at.tcp:
+	case at.TCP:
 		d.Line = reset.OnTCP
-	case s.echoesNeeded() > doubtAfter:
+	case s.EchoesNeeded() > session.DoubtAfter:
 		d.Line = reset.Lossy
 	}
-	if target := s.handedTo(); target != 0 {
+	if target := s.HandedTo(); target != 0 {
 		d.Place = reset.HandedOff
 		return d, target
 	}
-	other, isElsewhere := w.elsewhere(s.id.Address, s)
+	other, isElsewhere := w.Elsewhere(s.ID.Address, s)
 	switch {
 	case isElsewhere:
 		d.Place = reset.Elsewhere
-	case at != nil && s.leaves(at, w.now):
+	case at != nil && s.Leaves(at, w.Now):
 		d.Place = reset.Leaving
 	}
 	return d, other
 }
 
 // member returns the state of this member, for a decision about a device.
-func (r *resetter) member(s *session) reset.Member {
+func (r *resetter) member(s *session.Session) reset.Member {
 	w := r.w
-	m := reset.Member{OtherHasFailed: w.around.hasFailedMember(w.root.view.State(), w.root.member, s.reach.KeepaliveIsIPv6())}
+	m := reset.Member{OtherHasFailed: w.Around.HasFailedMember(w.View.State(), w.Member, s.Reach.KeepaliveIsIPv6())}
 	switch {
-	case w.root.fenced.Load():
+	case w.Fenced.Load():
 		m.Role = reset.Fenced
 	case w.isOutnumbered():
 		m.Role = reset.Outnumbered
-	case w.around.isWithdrawn:
+	case w.Around.IsWithdrawn:
 		m.Role = reset.Withdrawn
 	}
 	return m
 }
 
-func familiesOf(at *path) reset.Families {
-	if at.addr.Addr().Is4() {
+func familiesOf(at *session.Path) reset.Families {
+	if at.Addr.Addr().Is4() {
 		return reset.IPv4
 	}
 	return reset.IPv6
 }
 
-func (r *resetter) begin(why reset.Reason, s *session, at *path, families reset.Families) {
+func (r *resetter) begin(why reset.Reason, s *session.Session, at *session.Path, families reset.Families) {
 	w, a := r.w, r.attempts[s]
 	if a == nil {
 		a = &deviceReset{s: s}
 		r.attempts[s] = a
 	}
-	w.root.pacer.Spend(pace.Resets)
+	w.Pacer.Spend(pace.Resets)
 	rule := why.Rule()
 	if rule.Limit != reset.NoLimit {
 		a.Postpone(why, families)
 		r.beginWaiting(a)
 		return
 	}
-	a.offered, a.v6 = nil, !at.addr.Addr().Is4()
+	a.offered, a.v6 = nil, !at.Addr.Addr().Is4()
 	if rule.Method == reset.Offer {
-		at = s.adopt(at, w.now)
+		at = s.Adopt(at, w.Now)
 		a.offered = at
 	}
-	r.do(a, a.Begin(&s.reach, why, r.describe(s, at), w.now), at)
+	r.do(a, a.Begin(&s.Reach, why, r.describe(s, at), w.Now), at)
 	if why.IsSweep() {
-		s.considerNotBefore(w.now + sweepFirst)
+		s.ConsiderNotBefore(w.Now + sweepFirst)
 		w.reclaim(s, at)
 	}
 }
@@ -207,11 +197,11 @@ func (r *resetter) begin(why reset.Reason, s *session, at *path, families reset.
 // beginWaiting begins a reset for the signs that have a limit, if one of them is allowed.
 func (r *resetter) beginWaiting(a *deviceReset) {
 	w, s := r.w, a.s
-	reasons, families := a.Waiting(w.now)
+	reasons, families := a.Waiting(w.Now)
 	for why := range reasons.Each {
-		at := s.workingPath(w.now)
+		at := s.WorkingPath(w.Now)
 		if families != reset.Both {
-			at = live(s.family(families == reset.IPv6), w.now)
+			at = session.Live(s.Family(families == reset.IPv6), w.Now)
 		}
 		if r.mustEnd(why, s, at) {
 			r.abandon(a)
@@ -219,9 +209,9 @@ func (r *resetter) beginWaiting(a *deviceReset) {
 		}
 		limit := why.Rule().Limit
 		rate, burst := limit.Rate()
-		if s.partnersOrNew().limits[limit].Take(w.now, 1, rate, burst) {
-			a.offered, a.v6 = nil, !at.addr.Addr().Is4()
-			r.do(a, a.Begin(&s.reach, why, r.describe(s, at), w.now), at)
+		if s.PartnersOrNew().Limits[limit].Take(w.Now, 1, rate, burst) {
+			a.offered, a.v6 = nil, !at.Addr.Addr().Is4()
+			r.do(a, a.Begin(&s.Reach, why, r.describe(s, at), w.Now), at)
 			return
 		}
 	}
@@ -234,24 +224,24 @@ func (r *resetter) advance(a *deviceReset) {
 		return
 	}
 	at := a.offered
-	if other := r.otherFamily(a); other != nil && a.IsAnsweredBy(other.proved.Load()) {
+	if other := r.otherFamily(a); other != nil && a.IsAnsweredBy(other.Proved.Load()) {
 		a.v6 = !a.v6
 	}
 	if at == nil {
-		at = live(s.family(a.v6), w.now)
+		at = session.Live(s.Family(a.v6), w.Now)
 	}
 	if r.mustEnd(a.Reason(), s, at) {
 		r.abandon(a)
 		return
 	}
-	r.do(a, a.Advance(&s.reach, r.describe(s, at), w.now), at)
+	r.do(a, a.Advance(&s.Reach, r.describe(s, at), w.Now), at)
 }
 
 // otherFamily returns the path on which a device is asked if the first one gives no answer, or nil. That one may be the very path that
 // has broken.
-func (r *resetter) otherFamily(a *deviceReset) *path {
-	at := live(a.s.family(!a.v6), r.w.now)
-	if at == nil || a.offered != nil || a.Families() != reset.Both || a.s.leaves(at, r.w.now) || r.w.root.isClosedFor(at) {
+func (r *resetter) otherFamily(a *deviceReset) *session.Path {
+	at := session.Live(a.s.Family(!a.v6), r.w.Now)
+	if at == nil || a.offered != nil || a.Families() != reset.Both || a.s.Leaves(at, r.w.Now) || r.w.IsClosedFor(at) {
 		return nil
 	}
 	return at
@@ -259,19 +249,19 @@ func (r *resetter) otherFamily(a *deviceReset) *path {
 
 // passToOtherFamily has a device that does not answer here reset by the member that has its other family.
 func (r *resetter) passToOtherFamily(a *deviceReset) {
-	w, device := r.w, a.s.id.Address
-	if member := w.memberOf(device, !a.v6); member != 0 && member != w.root.member && a.Reason().MayBePassedOn() {
-		w.sendSign(member, reset.Sign{Device: device, Reason: reset.PassedOn})
+	w, device := r.w, a.s.ID.Address
+	if member := w.MemberOf(device, !a.v6); member != 0 && member != w.Member && a.Reason().MayBePassedOn() {
+		w.SendSign(member, reset.Sign{Device: device, Reason: reset.PassedOn})
 	}
 }
 
 // mustEnd reports whether nothing more may be sent on a path, because things have changed since the decision. at may be nil.
-func (r *resetter) mustEnd(why reset.Reason, s *session, at *path) bool {
+func (r *resetter) mustEnd(why reset.Reason, s *session.Session, at *session.Path) bool {
 	w := r.w
-	if at == nil || w.root.fenced.Load() || s.leaves(at, w.now) {
+	if at == nil || w.Fenced.Load() || s.Leaves(at, w.Now) {
 		return true
 	}
-	if !w.around.isWithdrawn {
+	if !w.Around.IsWithdrawn {
 		return false
 	}
 	device, _ := r.device(s, at)
@@ -279,43 +269,43 @@ func (r *resetter) mustEnd(why reset.Reason, s *session, at *path) bool {
 }
 
 func (r *resetter) abandon(a *deviceReset) {
-	a.Abandon(&a.s.reach)
-	if a.s.handedTo() != 0 {
-		r.w.root.reportOwed(a.s, r.w.now)
+	a.Abandon(&a.s.Reach)
+	if a.s.HandedTo() != 0 {
+		r.w.ReportOwed(a.s, r.w.Now)
 	}
 }
 
-func (r *resetter) describe(s *session, at *path) reset.Path {
+func (r *resetter) describe(s *session.Session, at *session.Path) reset.Path {
 	w := r.w
 	return reset.Path{
-		ProvedMs:    at.proved.Load(),
-		HasAnswered: at.echoID.Load() == 0 && at.earlierID.Load() == 0, // both of the last two HELLOs
-		HasPeers:    s.hasPartners(),
-		MayBeClosed: w.now-at.heard.Load() > reset.RetryAfter && w.root.isClosedFor(at),
+		ProvedMs:    at.Proved.Load(),
+		HasAnswered: at.EchoID.Load() == 0 && at.EarlierID.Load() == 0, // both of the last two HELLOs
+		HasPeers:    s.HasPartners(),
+		MayBeClosed: w.Now-at.Heard.Load() > reset.RetryAfter && w.IsClosedFor(at),
 	}
 }
 
 // do carries out a step.
-func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
+func (r *resetter) do(a *deviceReset, step reset.Step, at *session.Path) {
 	w, s := r.w, a.s
 	switch step {
 	case reset.Wait: // for an answer
 	case reset.Ask:
-		w.echoAsRelayed(s, at)
+		w.EchoAsRelayed(s, at)
 	case reset.AskAgain:
-		w.echoAsRelayed(s, at)
+		w.EchoAsRelayed(s, at)
 		w.askPastRelay(s, at)
 		if other := r.otherFamily(a); other != nil {
-			w.echoAsRelayed(s, other)
+			w.EchoAsRelayed(s, other)
 		}
 	case reset.Send:
-		w.inc(PathResets)
-		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason(), WasSent: true})
+		w.Inc(PathResets)
+		w.root.history.Add(reset.Event{Device: s.ID.Address, Ms: w.Now, Reason: a.Reason(), WasSent: true})
 		r.sendHellos(s, at, a.Families())
 	case reset.SendAgain:
 		r.sendHellos(s, at, a.Families())
 	case reset.GiveUp:
-		w.root.history.Add(reset.Event{Device: s.id.Address, Ms: w.now, Reason: a.Reason()})
+		w.root.history.Add(reset.Event{Device: s.ID.Address, Ms: w.Now, Reason: a.Reason()})
 		r.giveUp(a, at)
 	case reset.Finish: // the last HELLOs were a second ago, so all clients answer an ECHO again
 		w.allowIntroductions(s)
@@ -323,17 +313,17 @@ func (r *resetter) do(a *deviceReset, step reset.Step, at *path) {
 }
 
 // giveUp treats a path on which a device has not answered as broken. No check of that path follows, so this does what a check would.
-func (r *resetter) giveUp(a *deviceReset, at *path) {
+func (r *resetter) giveUp(a *deviceReset, at *session.Path) {
 	w, s := r.w, a.s
-	if w.isBehind() {
+	if w.IsBehind() {
 		return
 	}
-	isNews := a.offered == nil && w.mayDoubt(s, at) && w.attachedHere(s, !at.addr.Addr().Is4())
-	at.missed.Store(max(at.missed.Load(), doubtAfter))
+	isNews := a.offered == nil && w.mayDoubt(s, at) && w.AttachedHere(s, !at.Addr.Addr().Is4())
+	at.Missed.Store(max(at.Missed.Load(), session.DoubtAfter))
 	r.abortStalled(at)
 	r.passToOtherFamily(a)
 	if isNews {
-		w.revoke(s.id.Address)
+		w.Revoke(s.ID.Address)
 		w.resetElsewhere(s, at)
 	}
 }
@@ -341,65 +331,46 @@ func (r *resetter) giveUp(a *deviceReset, at *path) {
 // sendHellos resets the family of the path, or both. A client resets the family of the reported address, and ignores an address of another
 // scope than the root's. So the first HELLOs report an address of a root in each family. These have port 0: if the last HELLO is lost, the
 // client may pass the address on, and no peer can send to it.
-func (r *resetter) sendHellos(s *session, at *path, families reset.Families) {
+func (r *resetter) sendHellos(s *session.Session, at *session.Path, families reset.Families) {
 	w := r.w
-	v6 := !at.addr.Addr().Is4() && !at.tcp // through TCP, clients send only to IPv4 endpoints
-	if own, ok := w.root.ownEndpoint(at, v6); ok {
-		w.challengeWithReport(s, at, netip.AddrPortFrom(own.Addr(), 0))
+	v6 := !at.Addr.Addr().Is4() && !at.TCP // through TCP, clients send only to IPv4 endpoints
+	if own, ok := w.OwnEndpoint(at, v6); ok {
+		w.ChallengeWithReport(s, at, netip.AddrPortFrom(own.Addr(), 0))
 	}
 	if other, ok := w.root.anyRootAddress(at, !v6); ok && families == reset.Both {
-		w.challengeWithReport(s, at, netip.AddrPortFrom(other, 0))
+		w.ChallengeWithReport(s, at, netip.AddrPortFrom(other, 0))
 	}
-	w.challengeWithHello(s, at)
+	w.ChallengeWithHello(s, at)
 }
 
 // abortStalled ends a TCP connection on which a client has answered no ECHO. After an outage, TCP may wait as long again before it
 // repeats what was lost, but the client opens a new connection at once. During the outage the client would miss the abort.
-func (r *resetter) abortStalled(at *path) {
-	if !at.tcp || r.w.around.isWithdrawn {
+func (r *resetter) abortStalled(at *session.Path) {
+	if !at.TCP || r.w.Around.IsWithdrawn {
 		return
 	}
 	if tcp, ok := r.w.root.tcp.(interface{ Abort(client netip.AddrPort) }); ok {
-		tcp.Abort(at.addr)
+		tcp.Abort(at.Addr)
 	}
 }
 
 // visit repeats a reset that is owed, as soon as the device is heard again.
-func (r *resetter) visit(s *session) {
+func (r *resetter) visit(s *session.Session) {
 	w := r.w
-	if s.reach.Owed(w.now) == 0 || r.attempts[s] != nil {
+	if s.Reach.Owed(w.Now) == 0 || r.attempts[s] != nil {
 		return
 	}
-	if at := s.workingPath(w.now); at != nil && w.now-at.heard.Load() <= visitEvery {
-		w.root.reportSign(s.reach.Owed(w.now).First(), s, nil)
+	if at := s.WorkingPath(w.Now); at != nil && w.Now-at.Heard.Load() <= core.VisitEvery {
+		w.ReportSign(s.Reach.Owed(w.Now).First(), s, nil)
 	}
-}
-
-// reportOwed has all that is owed to a device decided again.
-func (r *Root) reportOwed(s *session, now int64) {
-	for why := range s.reach.Owed(now).Each {
-		r.reportSign(why, s, nil)
-	}
-}
-
-// adopt returns the path of the session with the origin of at, which may be the path of a standby. A new one is not confirmed.
-func (s *session) adopt(at *path, now int64) *path {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p, _ := s.pathOrNew(at.origin, now)
-	if p != at {
-		p.heard.Store(max(p.heard.Load(), at.heard.Load()))
-		p.earn(maxCredit) // its address has answered on at
-	}
-	return p
 }
 
 // anyRootAddress returns an address of a family: of this member, or else of any root in the planet.
-func (r *Root) anyRootAddress(at *path, v6 bool) (netip.Addr, bool) {
-	if own, ok := r.ownEndpoint(at, v6); ok {
+func (r *Root) anyRootAddress(at *session.Path, v6 bool) (netip.Addr, bool) {
+	if own, ok := r.shared.OwnEndpoint(at, v6); ok {
 		return own.Addr(), true
 	}
-	if planet := r.view.State().Planet; planet != nil {
+	if planet := r.shared.View.State().Planet; planet != nil {
 		for i := range planet.World.Roots {
 			for _, endpoint := range planet.World.Roots[i].Endpoints {
 				if endpoint.Addr().Is4() != v6 {

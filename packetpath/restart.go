@@ -3,6 +3,7 @@ package packetpath
 import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 )
 
 // A client that restarts keeps its first port, and chooses the others anew. A partner whose direct path went to one of those goes on
@@ -13,12 +14,12 @@ import (
 // stop, and the log name the other (keepalive.go).
 
 // noteHello handles a direct HELLO, before it is answered.
-func (w *worker) noteHello(s *session, at *path) {
-	inUse := s.bestFor(at.addr.Addr()).Load() // nil: the client has just arrived
+func (w *worker) noteHello(s *session.Session, at *session.Path) {
+	inUse := s.BestFor(at.Addr.Addr()).Load() // nil: the client has just arrived
 	// All sockets send the same packet. If its first copy is not on the path in use, the others count as replays, and a new port is not
 	// seen.
-	mayHaveNewPort := !at.confirmed.Load() || at != inUse
-	if !s.reach.NoteHello(mayHaveNewPort, w.now) || !s.settled() || !w.testsPaths() {
+	mayHaveNewPort := !at.Confirmed.Load() || at != inUse
+	if !s.Reach.NoteHello(mayHaveNewPort, w.Now) || !s.Settled() || !w.TestsPaths() {
 		return
 	}
 	if inUse != nil || w.root.wasLastHere(s, at) { // the latter, if this member has restarted together with the client
@@ -27,11 +28,11 @@ func (w *worker) noteHello(s *session, at *path) {
 }
 
 // wasLastHere reports whether the last member of a client in the log is this one, in the family of a path and in any epoch.
-func (r *Root) wasLastHere(s *session, at *path) bool {
+func (r *Root) wasLastHere(s *session.Session, at *session.Path) bool {
 	var words table.Words
-	if !r.view.PeerHot(s.id.Address, &words) {
+	if !r.shared.View.PeerHot(s.ID.Address, &words) {
 		return false
 	}
-	last, _ := words.Attached(!at.addr.Addr().Is4())
-	return last != 0 && last == r.member
+	last, _ := words.Attached(!at.Addr.Addr().Is4())
+	return last != 0 && last == r.shared.Member
 }

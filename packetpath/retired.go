@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -27,7 +30,7 @@ const (
 type Retirement struct {
 	w       *worker
 	shard   int
-	leaving map[peerFamily]*retiree
+	leaving map[session.PeerFamily]*retiree
 }
 
 // retiree is a client at a retired endpoint.
@@ -42,7 +45,7 @@ type retiree struct {
 
 // NewRetirement returns a retirement that has seen no clients yet.
 func (r *Root) NewRetirement() *Retirement {
-	return &Retirement{w: r.newWorker(0), leaving: map[peerFamily]*retiree{}}
+	return &Retirement{w: r.newWorker(0), leaving: map[session.PeerFamily]*retiree{}}
 }
 
 // Step moves clients from the retired endpoints to the present ones. Call it about once a second. It returns the number of clients at each
@@ -53,9 +56,9 @@ func (c *Retirement) Step(present, retired []netip.AddrPort) map[netip.AddrPort]
 	defer w.end()
 	all := slices.Concat(present, retired)
 	seen, moved := 0, 0
-	for range sessionShards {
-		c.shard = (c.shard + 1) % sessionShards
-		w.root.sessions.each(c.shard, func(s *session) {
+	for range session.Shards {
+		c.shard = (c.shard + 1) % session.Shards
+		w.Sessions.Each(c.shard, func(s *session.Session) {
 			seen++
 			moved += c.visit(s, all, len(present))
 		})
@@ -66,7 +69,7 @@ func (c *Retirement) Step(present, retired []netip.AddrPort) map[netip.AddrPort]
 	staying := map[netip.AddrPort]int{}
 	for key, r := range c.leaving {
 		switch {
-		case w.now-r.seen > 2*inviteRarely: // its session has ended
+		case w.Now-r.seen > 2*inviteRarely: // its session has ended
 			delete(c.leaving, key)
 		case r.from.IsValid():
 			staying[r.from]++
@@ -76,13 +79,13 @@ func (c *Retirement) Step(present, retired []netip.AddrPort) map[netip.AddrPort]
 }
 
 // visit takes the next step for each family of a client, and returns the number of steps. all has the present endpoints first.
-func (c *Retirement) visit(s *session, all []netip.AddrPort, present int) (steps int) {
+func (c *Retirement) visit(s *session.Session, all []netip.AddrPort, present int) (steps int) {
 	w := c.w
 	for _, v6 := range [2]bool{false, true} {
-		key := peerFamily{s.id.Address, v6}
+		key := session.PeerFamily{s.ID.Address, v6}
 		old, from := c.retiredPath(s, v6, all, present)
 		r := c.leaving[key]
-		if old == nil || !w.attachedHere(s, v6) {
+		if old == nil || !w.AttachedHere(s, v6) {
 			if r != nil {
 				r.from = netip.AddrPort{} // the entry stays for a while, because it counts the pushes
 			}
@@ -92,9 +95,9 @@ func (c *Retirement) visit(s *session, all []netip.AddrPort, present int) (steps
 			r = &retiree{}
 			c.leaving[key] = r
 		}
-		r.from, r.seen = from, w.now
+		r.from, r.seen = from, w.Now
 		c.followPlanet(s, r)
-		if w.now >= r.due {
+		if w.Now >= r.due {
 			c.move(s, r, old, all, present)
 			steps++
 		}
@@ -104,12 +107,12 @@ func (c *Retirement) visit(s *session, all []netip.AddrPort, present int) (steps
 
 // followPlanet invites a client again as soon as it has a new planet. A session that has begun without a HELLO takes its planet from the
 // log, or the client would get the new one only minutes later.
-func (c *Retirement) followPlanet(s *session, r *retiree) {
+func (c *Retirement) followPlanet(s *session.Session, r *retiree) {
 	var words table.Words
-	if s.planet.Load() == 0 && c.w.root.view.State().PeerSteered(s.id.Address, &words) {
-		s.planet.CompareAndSwap(0, words.Planet())
+	if s.Planet.Load() == 0 && c.w.View.State().PeerSteered(s.ID.Address, &words) {
+		s.Planet.CompareAndSwap(0, words.Planet())
 	}
-	planet := s.planet.Load()
+	planet := s.Planet.Load()
 	if planet != r.planet && r.invites > 0 {
 		r.invites, r.due = 0, 0
 	}
@@ -117,24 +120,21 @@ func (c *Retirement) followPlanet(s *session, r *retiree) {
 }
 
 // pathsOf returns the confirmed UDP paths on which a client was heard lately, the main path of each family first.
-func (c *Retirement) pathsOf(s *session) []*path {
-	paths := []*path{s.main[0].Load(), s.main[1].Load(), s.v4.Load(), s.v6.Load()}
-	s.mu.Lock()
-	paths = append(paths, s.paths...)
-	s.mu.Unlock()
-	return slices.DeleteFunc(paths, func(p *path) bool {
-		return p == nil || p.tcp || !p.confirmed.Load() || c.w.now-p.heard.Load() > freshEnough
+func (c *Retirement) pathsOf(s *session.Session) []*session.Path {
+	paths := s.AllPaths([]*session.Path{s.Main[0].Load(), s.Main[1].Load(), s.V4.Load(), s.V6.Load()})
+	return slices.DeleteFunc(paths, func(p *session.Path) bool {
+		return p == nil || p.TCP || !p.Confirmed.Load() || c.w.Now-p.Heard.Load() > session.FreshEnough
 	})
 }
 
 // retiredPath returns a path of a family to a retired endpoint, or nil.
-func (c *Retirement) retiredPath(s *session, v6 bool, all []netip.AddrPort, present int) (*path, netip.AddrPort) {
-	if s.family(v6).Load() == nil {
+func (c *Retirement) retiredPath(s *session.Session, v6 bool, all []netip.AddrPort, present int) (*session.Path, netip.AddrPort) {
+	if s.Family(v6).Load() == nil {
 		return nil, netip.AddrPort{}
 	}
 	for _, p := range c.pathsOf(s) {
 		i := c.w.root.endpointOfPath(p, all)
-		if i >= present && p.addr.Addr().Is6() == v6 {
+		if i >= present && p.Addr.Addr().Is6() == v6 {
 			return p, all[i]
 		}
 	}
@@ -142,11 +142,11 @@ func (c *Retirement) retiredPath(s *session, v6 bool, all []netip.AddrPort, pres
 }
 
 // presentPath returns a path to a present endpoint, preferably of a family, or nil.
-func (c *Retirement) presentPath(s *session, v6 bool, all []netip.AddrPort, present int) (found *path, to netip.AddrPort) {
+func (c *Retirement) presentPath(s *session.Session, v6 bool, all []netip.AddrPort, present int) (found *session.Path, to netip.AddrPort) {
 	for _, p := range c.pathsOf(s) {
 		switch i := c.w.root.endpointOfPath(p, all); {
 		case i < 0 || i >= present:
-		case p.addr.Addr().Is6() == v6:
+		case p.Addr.Addr().Is6() == v6:
 			return p, all[i]
 		case found == nil:
 			found, to = p, all[i]
@@ -156,8 +156,8 @@ func (c *Retirement) presentPath(s *session, v6 bool, all []netip.AddrPort, pres
 }
 
 // move takes the next step for a client at a retired endpoint.
-func (c *Retirement) move(s *session, r *retiree, old *path, all []netip.AddrPort, present int) {
-	v6 := old.addr.Addr().Is6()
+func (c *Retirement) move(s *session.Session, r *retiree, old *session.Path, all []netip.AddrPort, present int) {
+	v6 := old.Addr.Addr().Is6()
 	targets := slices.DeleteFunc(slices.Clone(all[:present]), func(e netip.AddrPort) bool { return e.Addr().Is6() != v6 })
 	fresh, to := c.presentPath(s, v6, all, present)
 	switch {
@@ -173,62 +173,48 @@ func (c *Retirement) move(s *session, r *retiree, old *path, all []netip.AddrPor
 }
 
 // invite asks a client to try endpoints. First it names only those with its present port, because its network may block others.
-func (c *Retirement) invite(s *session, r *retiree, old *path, targets []netip.AddrPort) {
+func (c *Retirement) invite(s *session.Session, r *retiree, old *session.Path, targets []netip.AddrPort) {
 	w := c.w
 	samePort := slices.DeleteFunc(slices.Clone(targets), func(e netip.AddrPort) bool { return e.Port() != r.from.Port() })
 	if len(samePort) > 0 && r.invites < inviteQuickly/2 {
 		targets = samePort
 	}
-	for _, to := range targets[:min(len(targets), maxPorts)] {
-		p := vl1.AppendRendezvous(w.packet(s.id.Address, vl1.VerbRendezvous), vl1.Rendezvous{Peer: w.root.self.Address, Endpoint: to})
-		w.seal(old.origin, s, p)
+	for _, to := range targets[:min(len(targets), placement.MaxPorts)] {
+		p := vl1.AppendRendezvous(w.Packet(s.ID.Address, vl1.VerbRendezvous), vl1.Rendezvous{Peer: w.Self.Address, Endpoint: to})
+		w.Seal(old.Origin, s, p)
 	}
 	r.invites++
-	r.due = w.now + inviteEvery
+	r.due = w.Now + inviteEvery
 	if r.invites > inviteQuickly {
-		r.due = w.now + inviteRarely
+		r.due = w.Now + inviteRarely
 	}
 }
 
 // push sends one of several redirects on a path. After the last one, this member forgets the paths to the retired endpoint.
-func (c *Retirement) push(s *session, r *retiree, old, on *path, to netip.AddrPort, pushes int) {
+func (c *Retirement) push(s *session.Session, r *retiree, old, on *session.Path, to netip.AddrPort, pushes int) {
 	w := c.w
-	w.sendRedirect(on.origin, s, redirectPath(to))
+	w.SendRedirect(on.Origin, s, core.RedirectPath(to))
 	r.pushes++
 	if r.pushes < pushes {
 		return
 	}
-	r.invites, r.pushes, r.due = 0, 0, w.now+movedAgain
-	route := s.best.Load()
-	s.forgetPathsTo(old.origin)
-	w.rerouted(s, route)
+	r.invites, r.pushes, r.due = 0, 0, w.Now+movedAgain
+	route := s.Best.Load()
+	s.ForgetPathsTo(old.Origin)
+	w.Rerouted(s, route)
 }
 
 // sendAway redirects a client to another member, because this one has no endpoint left in its family.
-func (c *Retirement) sendAway(s *session, r *retiree, old *path) {
+func (c *Retirement) sendAway(s *session.Session, r *retiree, old *session.Path) {
 	w := c.w
-	r.due = w.now + inviteEvery
-	state, v6 := w.root.view.State(), old.addr.Addr().Is6()
+	r.due = w.Now + inviteEvery
+	state, v6 := w.View.State(), old.Addr.Addr().Is6()
 	var rec table.Record
-	if !state.PeerKeyless(s.id.Address, &rec) {
+	if !state.PeerKeyless(s.ID.Address, &rec) {
 		return
 	}
-	to, ok := endpointFor(state, fallbackTarget(state, &rec, v6, w.root.member), v6, r.from.Port())
+	to, ok := placement.EndpointFor(state, placement.FallbackTarget(state, &rec, v6, w.Member), v6, r.from.Port())
 	if ok {
 		c.push(s, r, old, old, to, sameFamilyPushes)
 	}
-}
-
-// forgetPathsTo removes the paths that end at the same address and port of this member as one of them.
-func (s *session) forgetPathsTo(end origin) {
-	ends := func(p *path) bool { return p != nil && p.local == end.local && p.port == end.port }
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.paths = slices.DeleteFunc(s.paths, ends)
-	for i := range s.main {
-		if ends(s.main[i].Load()) {
-			s.main[i].Store(nil)
-		}
-	}
-	s.choose()
 }

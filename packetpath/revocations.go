@@ -1,6 +1,9 @@
 package packetpath
 
-import "github.com/rootd/rootd/transport/vl1"
+import (
+	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/transport/vl1"
+)
 
 // PushRevocations sends a NETWORK_CREDENTIALS of a controller on every path that a device may be using. The preferred path is not enough:
 // after a restart of the client, it can be a port of the old process. asked is the device's last request to this member, or nil. The
@@ -19,28 +22,28 @@ func (m *Messenger) AskForReceipt(controller, device vl1.Address, asked *Network
 // may call it.
 func (r *Root) FollowsHello(q *NetworkRequest) bool {
 	const within = 7000 // ms; a client looks at its networks every five seconds
-	s := r.sessions.get(q.Device.Address)
-	return s != nil && r.clock()-s.reach.HelloMs() < within
+	s := r.shared.Sessions.Get(q.Device.Address)
+	return s != nil && r.shared.Clock()-s.Reach.HelloMs() < within
 }
 
 func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *NetworkRequest, verb vl1.Verb, payload []byte) bool {
 	w := m.w
 	w.begin()
-	if w.root.fenced.Load() {
+	if w.Fenced.Load() {
 		return false
 	}
 	packet := func() vl1.Packet {
-		return append(w.packetFrom(controller, device, verb), payload...)
+		return append(w.PacketFrom(controller, device, verb), payload...)
 	}
 	if asked != nil && asked.upstream {
 		return m.reply(asked, packet()) || m.push(controller, device, packet)
 	}
-	s := w.root.sessions.get(device)
+	s := w.Sessions.Get(device)
 	if s != nil && w.root.upstreamOf(device) == nil && w.sendOnPathsInUse(controller, s, asked, packet) {
-		if verb == vl1.VerbNetworkCredentials && controller == w.root.self.Address {
-			s.told.Store(uint32(w.now))
+		if verb == vl1.VerbNetworkCredentials && controller == w.Self.Address {
+			s.Told.Store(uint32(w.Now))
 		}
-		if _, other := w.elsewhere(device, s); other && controller == w.root.self.Address {
+		if _, other := w.Elsewhere(device, s); other && controller == w.Self.Address {
 			m.sendThroughItsMember(s, packet())
 		}
 		return true
@@ -48,28 +51,28 @@ func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *Networ
 	if asked != nil && asked.to != nil { // a hosted identity also answers devices of other members
 		return w.sendToDevice(asked.to, s, packet())
 	}
-	if asked != nil && asked.session != nil && asked.session.route(w.now) == nil {
+	if asked != nil && asked.session != nil && asked.session.Route(w.Now) == nil {
 		return m.sendThroughItsMember(asked.session, packet())
 	}
 	return m.push(controller, device, packet)
 }
 
 // sendOnPathsInUse sends a copy of a packet on each of [session.pathsInUse], and reports whether there was one.
-func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session, asked *NetworkRequest, packet func() vl1.Packet) bool {
-	var askedFrom origin
+func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session.Session, asked *NetworkRequest, packet func() vl1.Packet) bool {
+	var askedFrom session.Origin
 	if asked != nil {
 		askedFrom = asked.from
-	} else if _, other := w.elsewhere(s.id.Address, s); other {
+	} else if _, other := w.Elsewhere(s.ID.Address, s); other {
 		return false
 	}
-	var space [maxPaths]*path
-	paths := s.pathsInUse(space[:0], askedFrom, w.now)
+	var space [session.MaxPaths]*session.Path
+	paths := s.PathsInUse(space[:0], askedFrom, w.Now)
 	if len(paths) == 0 {
 		return false
 	}
-	key := &s.key
-	if controller != w.root.self.Address {
-		c := w.contactOf(controller, s.id)
+	key := &s.Key
+	if controller != w.Self.Address {
+		c := w.contactOf(controller, s.ID)
 		if c == nil {
 			return false
 		}
@@ -79,27 +82,9 @@ func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session, asked *Net
 	for _, at := range paths {
 		p := packet()
 		p.SetHops(1) // the client learns no path from it, so it does not disturb a handoff
-		w.sealWith(at.origin, key, w.suiteFor(s), p)
+		w.SealWith(at.Origin, key, w.SuiteFor(s), p)
 	}
 	return true
-}
-
-// pathsInUse appends the confirmed paths that the peer may be using: the preferred one, those that it has used since, and the one of its
-// request.
-func (s *session) pathsInUse(paths []*path, asked origin, now int64) []*path {
-	route := s.route(now)
-	if route == nil {
-		return paths
-	}
-	since := route.heard.Load()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.paths {
-		if p.confirmed.Load() && (p.heard.Load() >= since || p.origin == asked) {
-			paths = append(paths, p)
-		}
-	}
-	return paths
 }
 
 // reserveFor is how long, in ms, a controller may take to follow a configuration with revocations.
@@ -108,10 +93,10 @@ const reserveFor = 300
 // ReserveCredentials holds back the credentials of services for a moment after a request. A client that has just started needs both those
 // and the revocations, but accepts only one packet a second. Any goroutine may call it.
 func (r *Root) ReserveCredentials(q *NetworkRequest) {
-	if q.session == nil || q.Controller != r.self.Address {
+	if q.session == nil || q.Controller != r.shared.Self.Address {
 		return
 	}
-	if now := r.clock(); !q.session.shown(now) {
-		q.session.told.Store(uint32(now + reserveFor - showEvery))
+	if now := r.shared.Clock(); !q.session.Shown(now) {
+		q.session.Told.Store(uint32(now + reserveFor - session.ShowEvery))
 	}
 }

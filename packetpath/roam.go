@@ -1,11 +1,10 @@
 package packetpath
 
 import (
-	"net/netip"
-	"slices"
-
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -38,10 +37,10 @@ const (
 
 // roam is the change of one peer to a new endpoint.
 type roam struct {
-	s          *session
-	at         *path // the new path
-	before     *path // the path that relays used; nil: the peer was not at this member
-	mainBefore *path
+	s          *session.Session
+	at         *session.Path // the new path
+	before     *session.Path // the path that relays used; nil: the peer was not at this member
+	mainBefore *session.Path
 	certain    bool // the address is new, or the old path did not answer
 
 	beganMs, dueMs int64
@@ -57,29 +56,29 @@ type roamBook struct {
 
 // roamKey allows two roams of a peer at a time, because a router may change the ports again just after it got its address.
 type roamKey struct {
-	peerFamily
+	session.PeerFamily
 	newIP bool
 }
 
 // noticeRoam checks a path that was just confirmed. before is the path of the same family that relays used until now, or nil.
-func (w *worker) noticeRoam(s *session, at, before *path) {
-	if at.tcp || s.isProbe() || w.isRoot(s.id) {
+func (w *worker) noticeRoam(s *session.Session, at, before *session.Path) {
+	if at.TCP || s.IsProbe() || w.IsRoot(s.ID) {
 		return
 	}
-	r := roam{s: s, at: at, before: before, mainBefore: s.main[family(at.addr.Addr())].Load()}
+	r := roam{s: s, at: at, before: before, mainBefore: s.Main[session.Family(at.Addr.Addr())].Load()}
 	switch {
 	case before == nil:
 		if r.certain = w.loggedAtOtherIP(s, at); !r.certain {
 			return
 		}
-	case before.tcp || before.addr == at.addr || w.now-before.heard.Load() > directExpiry:
+	case before.TCP || before.Addr == at.Addr || w.Now-before.Heard.Load() > directExpiry:
 		return
-	case !s.hasOtherPathFromIP(at):
+	case !s.HasOtherPathFromIP(at):
 		r.certain = true
-		w.switchTo(s, at)
-	case w.now-before.heard.Load() > stillHeard:
+		w.SwitchTo(s, at)
+	case w.Now-before.Heard.Load() > session.StillHeard:
 		return // the old path was not in use
-	case before.heard.Load() >= at.proved.Load()-sameMoment && !s.roamedWithin(stillHeard, w.now):
+	case before.Heard.Load() >= at.Proved.Load()-sameMoment && !s.RoamedWithin(session.StillHeard, w.Now):
 		return // the client uses both
 	}
 	select {
@@ -91,45 +90,28 @@ func (w *worker) noticeRoam(s *session, at, before *path) {
 
 // skipRoam deals with a roam for which there is no room. The resets end the outage, and relayed packets cause the introductions.
 func (w *worker) skipRoam(r *roam) {
-	w.inc(RoamsDropped)
+	w.Inc(RoamsDropped)
 	if r.certain {
-		w.root.reportSign(reset.Roamed, r.s, r.at)
+		w.ReportSign(reset.Roamed, r.s, r.at)
 		w.reportToPartners(reset.PeerRoamed, r.s)
 	}
 }
 
 // loggedAtOtherIP reports whether the log has the peer at another IP address, so recently that its partners may still send there.
-func (w *worker) loggedAtOtherIP(s *session, at *path) bool {
+func (w *worker) loggedAtOtherIP(s *session.Session, at *session.Path) bool {
 	var words table.Words
-	if !w.root.view.PeerHot(s.id.Address, &words) {
+	if !w.View.PeerHot(s.ID.Address, &words) {
 		return false
 	}
-	logged := words.Endpoint(!at.addr.Addr().Is4())
-	state := w.root.view.State()
+	logged := words.Endpoint(!at.Addr.Addr().Is4())
+	state := w.View.State()
 	ageMs := (int64(state.Seconds()) - int64(words.LastSeen())) * 1000
-	return logged.IsValid() && logged.Addr() != at.addr.Addr() && ageMs < state.Settings.KeepAlive.Milliseconds()+directExpiry
-}
-
-// hasOtherPathFromIP reports whether another confirmed path has the IP address of at.
-func (s *session) hasOtherPathFromIP(at *path) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.paths, func(p *path) bool { return p != at && p.addr.Addr() == at.addr.Addr() && p.confirmed.Load() })
-}
-
-// switchTo makes relays, introductions and redirects use a path.
-func (w *worker) switchTo(s *session, at *path) {
-	s.mu.Lock()
-	route := s.best.Swap(at)
-	s.bestFor(at.addr.Addr()).Store(at)
-	s.main[family(at.addr.Addr())].Store(at)
-	s.mu.Unlock()
-	w.rerouted(s, route)
+	return logged.IsValid() && logged.Addr() != at.Addr.Addr() && ageMs < state.Settings.KeepAlive.Milliseconds()+directExpiry
 }
 
 // beginRoam runs the first round of a roam.
 func (w *worker) beginRoam(b *roamBook, r roam) {
-	key := roamKey{r.s.familyOf(r.at), r.certain}
+	key := roamKey{r.s.FamilyOf(r.at), r.certain}
 	running := b.roams[key]
 	if running != nil && !running.certain {
 		return // another socket of the peer
@@ -138,7 +120,7 @@ func (w *worker) beginRoam(b *roamBook, r roam) {
 		w.skipRoam(&r)
 		return
 	}
-	r.beganMs, r.announcedIn = w.now, -1
+	r.beganMs, r.announcedIn = w.Now, -1
 	b.roams[key] = &r
 	w.roamRound(b, &r)
 }
@@ -146,7 +128,7 @@ func (w *worker) beginRoam(b *roamBook, r roam) {
 // advanceRoams runs the steps of roams that are due.
 func (w *worker) advanceRoams(b *roamBook) {
 	for key, r := range b.roams {
-		if w.now >= r.dueMs && w.roamRound(b, r) {
+		if w.Now >= r.dueMs && w.roamRound(b, r) {
 			delete(b.roams, key)
 		}
 	}
@@ -155,34 +137,34 @@ func (w *worker) advanceRoams(b *roamBook) {
 // roamRound runs one round, and reports whether the roam is over.
 func (w *worker) roamRound(b *roamBook, r *roam) (over bool) {
 	s, round := r.s, r.round
-	r.round, r.dueMs = round+1, w.now+roundEvery
-	if w.root.fenced.Load() || s.leaves(r.at, w.now) {
+	r.round, r.dueMs = round+1, w.Now+roundEvery
+	if w.Fenced.Load() || s.Leaves(r.at, w.Now) {
 		return true
 	}
 	if r.before != nil {
 		w.checkOldPath(r, round)
 	}
 	if !r.certain {
-		if s.protocol() >= echoUngated {
-			r.dueMs = w.now + max(probeFaster, 2*int64(r.at.rtt.Load()))
+		if s.Protocol() >= session.EchoUngated {
+			r.dueMs = w.Now + max(probeFaster, 2*int64(r.at.RTT.Load()))
 		}
 		return r.before == nil
 	}
-	at := s.bestFor(r.at.addr.Addr()).Load() // a later roam may have replaced r.at
+	at := s.BestFor(r.at.Addr.Addr()).Load() // a later roam may have replaced r.at
 	if at == nil {
 		return true
 	}
 	if r.announcedIn < 0 {
 		r.announcedIn = round
-		w.inc(Roams)
-		w.root.reportSign(reset.Roamed, s, at)
+		w.Inc(Roams)
+		w.ReportSign(reset.Roamed, s, at)
 		b.resets.drain() // before the introductions, or it would suspend the new direct paths
-		w.root.reportToUsers(s, true, w.now)
-		s.partnersOrNew().roamed(w.now)
+		w.root.reportToUsers(s, true, w.Now)
+		s.PartnersOrNew().Roamed(w.Now)
 	}
 	since := round - r.announcedIn
 	if since == 0 || since == probeRounds { // again when the log has the new position, which may choose another standby
-		w.notifyStandby(s, at, kindStandbyAgain)
+		w.standbys.Tell(s, at, core.KindStandbyAgain)
 	}
 	pending := w.reintroducePending(s, at)
 	return since >= probeRounds && !pending || since >= maxRounds
@@ -192,37 +174,21 @@ func (w *worker) roamRound(b *roamBook, r *roam) (over bool) {
 func (w *worker) checkOldPath(r *roam, round int) {
 	s, old := r.s, r.before
 	switch {
-	case old.heard.Load() > r.beganMs: // the peer has both, and prefers the path that it preferred before
-		s.main[family(old.addr.Addr())].CompareAndSwap(r.at, r.mainBefore)
+	case old.Heard.Load() > r.beganMs: // the peer has both, and prefers the path that it preferred before
+		s.Main[session.Family(old.Addr.Addr())].CompareAndSwap(r.at, r.mainBefore)
 		r.before = nil
 	case round < probeRounds:
-		w.echoAsRelayed(s, old)
+		w.EchoAsRelayed(s, old)
 	default:
-		route := s.best.Load()
-		w.add(PathsEvicted, s.dropSilent(old.addr.Addr(), r.beganMs, r.at))
-		w.rerouted(s, route)
-		if at := s.freshest(!old.addr.Addr().Is4(), w.now); at != nil && !r.certain {
-			w.switchTo(s, at)
-			w.place(s, at, true)
+		route := s.Best.Load()
+		w.Add(PathsEvicted, s.DropSilent(old.Addr.Addr(), r.beganMs, r.at))
+		w.Rerouted(s, route)
+		if at := s.Freshest(!old.Addr.Addr().Is4(), w.Now); at != nil && !r.certain {
+			w.SwitchTo(s, at)
+			w.handoffs.Place(s, at, true)
 		}
 		r.before, r.certain = nil, true
 	}
-}
-
-// dropSilent removes the paths from an IP address that were silent since a time, except one, and returns their number. If the peer returns
-// to that address, it roams again.
-func (s *session) dropSilent(ip netip.Addr, sinceMs int64, except *path) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	had := len(s.paths)
-	s.paths = slices.DeleteFunc(s.paths, func(p *path) bool { return p != except && p.addr.Addr() == ip && p.heard.Load() < sinceMs })
-	if main := &s.main[family(ip)]; !slices.Contains(s.paths, main.Load()) {
-		main.Store(nil)
-	}
-	if !slices.Contains(s.paths, s.bestFor(ip).Load()) {
-		s.choose()
-	}
-	return had - len(s.paths)
 }
 
 const (
@@ -233,26 +199,26 @@ const (
 // checkSender finds a peer that roams by its relayed packets, which may come seconds before its next packet to the root. They prove
 // nothing, because the root cannot check their MAC. So the endpoint only gets a request that is not larger, and the answer adds the path.
 // The request is a WHOIS: after an ECHO, the client would drop the ECHO that confirms the path.
-func (w *worker) checkSender(p vl1.Packet, from origin) {
+func (w *worker) checkSender(p vl1.Packet, from session.Origin) {
 	r := w.root
-	relayed := r.sources.bucket(from.addr)
-	if w.now-relayed.fullAt.Load()/1e6 < senderIdle || from.tcp {
+	relayed := r.sources.Bucket(from.Addr)
+	if relayed.IdleFor(w.Now) < senderIdle || from.TCP {
 		return
 	}
-	relayed.touch(w.now)
-	s := r.sessions.get(p.Source())
+	relayed.Touch(w.Now)
+	s := w.Sessions.Get(p.Source())
 	if s == nil {
 		return
 	}
-	at := s.bestFor(from.addr.Addr()).Load()
-	if at == nil || at.addr == from.addr || !r.pairs.Due(s.id.Address, s.id.Address, w.now, askSenderEvery) {
+	at := s.BestFor(from.Addr.Addr()).Load()
+	if at == nil || at.Addr == from.Addr || !w.Pairs.Due(s.ID.Address, s.ID.Address, w.Now, askSenderEvery) {
 		return
 	}
-	if known := s.find(from); known != nil && known.confirmed.Load() {
+	if known := s.Find(from); known != nil && known.Confirmed.Load() {
 		return
 	}
-	w.budget = len(p)
-	if w.answer(from, s, vl1.AppendWhois(w.packet(s.id.Address, vl1.VerbWhois), r.self.Address)) {
-		w.inc(Challenges)
+	w.Budget = len(p)
+	if w.Answer(from, s, vl1.AppendWhois(w.Packet(s.ID.Address, vl1.VerbWhois), w.Self.Address)) {
+		w.Inc(Challenges)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -31,8 +32,8 @@ type roll struct {
 }
 
 type rollEntry struct {
-	s  *session
-	at *path
+	s  *session.Session
+	at *session.Path
 }
 
 // Attendance is the result of a roll call at one endpoint.
@@ -51,9 +52,9 @@ func (c *RollCall) Choose(endpoints []netip.AddrPort) (used []netip.AddrPort) {
 	defer c.w.end()
 	c.rolls = make([]roll, len(endpoints))
 	seen := 0
-	for range sessionShards {
-		c.shard = (c.shard + 1) % sessionShards
-		c.w.root.sessions.each(c.shard, func(s *session) {
+	for range session.Shards {
+		c.shard = (c.shard + 1) % session.Shards
+		c.w.Sessions.Each(c.shard, func(s *session.Session) {
 			seen++
 			c.enrol(s, endpoints)
 		})
@@ -70,34 +71,34 @@ func (c *RollCall) Choose(endpoints []netip.AddrPort) (used []netip.AddrPort) {
 }
 
 // enrol adds a client to the rolls of the endpoints that it uses.
-func (c *RollCall) enrol(s *session, endpoints []netip.AddrPort) {
+func (c *RollCall) enrol(s *session.Session, endpoints []netip.AddrPort) {
 	w := c.w
 	for _, v6 := range [2]bool{false, true} {
-		at := live(s.family(v6), w.now)
-		if at == nil || at.tcp || s.away(at.addr.Addr(), w.now) {
+		at := session.Live(s.Family(v6), w.Now)
+		if at == nil || at.TCP || s.Away(at.Addr.Addr(), w.Now) {
 			continue
 		}
 		i := w.root.endpointOfPath(at, endpoints)
-		if i < 0 || len(c.rolls[i].clients) == rollSize || !w.attachedHere(s, v6) {
+		if i < 0 || len(c.rolls[i].clients) == rollSize || !w.AttachedHere(s, v6) {
 			continue
 		}
 		r := &c.rolls[i]
 		r.used = true
-		if w.now-at.heard.Load() < rollFresh {
+		if w.Now-at.Heard.Load() < rollFresh {
 			r.clients = append(r.clients, rollEntry{s, at})
 		}
 	}
 }
 
 // endpointOfPath returns the index of the endpoint to which a client sends on a path, or -1. Behind a NAT, only family and port tell.
-func (r *Root) endpointOfPath(at *path, endpoints []netip.AddrPort) int {
-	port := r.arrivedBy(at)
+func (r *Root) endpointOfPath(at *session.Path, endpoints []netip.AddrPort) int {
+	port := r.shared.ArrivedBy(at)
 	local := r.localAddr(at)
-	behindNAT := local.IsPrivate() && !at.addr.Addr().IsPrivate()
+	behindNAT := local.IsPrivate() && !at.Addr.Addr().IsPrivate()
 	if i := slices.Index(endpoints, netip.AddrPortFrom(local, port)); i >= 0 && !behindNAT {
 		return i
 	}
-	fits := func(e netip.AddrPort) bool { return e.Port() == port && e.Addr().Is4() == at.addr.Addr().Is4() }
+	fits := func(e netip.AddrPort) bool { return e.Port() == port && e.Addr().Is4() == at.Addr.Addr().Is4() }
 	if i := slices.IndexFunc(endpoints, func(e netip.AddrPort) bool { return fits(e) && !e.Addr().IsPrivate() }); i >= 0 && behindNAT {
 		return i
 	}
@@ -105,23 +106,23 @@ func (r *Root) endpointOfPath(at *path, endpoints []netip.AddrPort) int {
 }
 
 // localAddr returns the address of this machine at which the packets of a UDP path arrive.
-func (r *Root) localAddr(at *path) netip.Addr {
-	if at.local.IsValid() {
-		return at.local
+func (r *Root) localAddr(at *session.Path) netip.Addr {
+	if at.Local.IsValid() {
+		return at.Local
 	}
-	return r.sockets.listeners[at.port].addr.Addr()
+	return r.shared.Listeners[at.Port].Addr.Addr()
 }
 
 // Overdue reports whether a client has left a keep-alive unanswered since the last call, and no client of its endpoint has answered one
 // since. It sends nothing.
 func (c *RollCall) Overdue() bool {
-	now := c.w.root.clock()
+	now := c.w.Clock()
 	for i := range c.rolls {
 		var unanswered, answered int64
 		for _, e := range c.rolls[i].clients {
-			answered = max(answered, e.at.proved.Load())
-			sent := e.at.echoed.Load()
-			if e.at.missed.Load() > 0 && now-sent >= rollLate {
+			answered = max(answered, e.at.Proved.Load())
+			sent := e.at.Echoed.Load()
+			if e.at.Missed.Load() > 0 && now-sent >= rollLate {
 				unanswered = max(unanswered, sent)
 			}
 		}
@@ -134,7 +135,7 @@ func (c *RollCall) Overdue() bool {
 
 // Call sends an ECHO to all chosen clients. It brings no client back that has left the endpoint.
 func (c *RollCall) Call() {
-	c.called = c.w.root.clock()
+	c.called = c.w.Clock()
 	c.Repeat()
 }
 
@@ -144,8 +145,8 @@ func (c *RollCall) Repeat() {
 	defer c.w.end()
 	for i := range c.rolls {
 		for _, e := range c.rolls[i].clients {
-			if e.at.proved.Load() < c.called {
-				c.w.echoAsRelayed(e.s, e.at)
+			if e.at.Proved.Load() < c.called {
+				c.w.EchoAsRelayed(e.s, e.at)
 			}
 		}
 	}
@@ -154,16 +155,16 @@ func (c *RollCall) Repeat() {
 // Attendance returns who has answered the last call so far, by endpoint. A client that has moved to another member does not count.
 func (c *RollCall) Attendance() []Attendance {
 	all := make([]Attendance, len(c.rolls))
-	now := c.w.root.clock()
+	now := c.w.Clock()
 	for i := range c.rolls {
 		addresses := map[netip.Addr]bool{}
 		for _, e := range c.rolls[i].clients {
-			from := e.at.addr.Addr()
+			from := e.at.Addr.Addr()
 			switch {
-			case e.at.proved.Load() >= c.called:
+			case e.at.Proved.Load() >= c.called:
 				all[i].Answered++
-			case !e.s.away(from, now) && c.w.attachedHere(e.s, !from.Is4()):
-				all[i].Silent = append(all[i].Silent, e.s.id.Address)
+			case !e.s.Away(from, now) && c.w.AttachedHere(e.s, !from.Is4()):
+				all[i].Silent = append(all[i].Silent, e.s.ID.Address)
 				addresses[from] = true
 			}
 		}
@@ -174,6 +175,6 @@ func (c *RollCall) Attendance() []Attendance {
 
 // HeardSince reports whether a chosen client of an endpoint, given by its index, has answered since then.
 func (c *RollCall) HeardSince(endpoint int, since time.Time) bool {
-	then := c.w.root.clock() - time.Since(since).Milliseconds()
-	return slices.ContainsFunc(c.rolls[endpoint].clients, func(e rollEntry) bool { return e.at.proved.Load() > then })
+	then := c.w.Clock() - time.Since(since).Milliseconds()
+	return slices.ContainsFunc(c.rolls[endpoint].clients, func(e rollEntry) bool { return e.at.Proved.Load() > then })
 }

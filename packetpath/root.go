@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -13,8 +12,15 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/express"
-	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/handoff"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/multicast"
+	"github.com/rootd/rootd/packetpath/internal/otherroots"
+	"github.com/rootd/rootd/packetpath/internal/predict"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -22,12 +28,6 @@ import (
 // Sink takes what this member learned about peers. Offer must not block or retain the slice.
 type Sink interface {
 	Offer(observations []fsm.Observation)
-}
-
-// Version is the software version that this root reports to clients.
-type Version struct {
-	Major, Minor uint8
-	Revision     uint16
 }
 
 // Options configure a Root. Link, Silence, Hearing, Handoffs, Steer, Hashing, KeepWarm, AES, RoundTrips, Moons, TCP and Lane are optional.
@@ -68,28 +68,20 @@ type Moon struct {
 
 // Root is the packet path of one member.
 type Root struct {
-	sockets  *Sockets
-	tcp      TCP            // nil: none
-	lane     *express.Table // nil: none
-	member   table.MemberID
-	link     func() LinkSender
-	silence  func(member uint16) (time.Duration, bool)
-	hearing  Hearing // nil: none
-	around   atomic.Pointer[surroundings]
-	fenced   atomic.Bool
-	self     *vl1.SecretIdentity
-	view     *fsm.View
-	sink     Sink
-	groups   *GroupTable
-	likes    likeOutbox
-	limits   Limits
-	version  Version
-	keepWarm time.Duration
-	aes      bool
-	hashing  func()
-	moons    map[uint64]Moon // by world ID; never changes
+	shared    *core.Shared
+	handoffs  *handoff.Handoffs
+	standbys  *standby.Standbys
+	roots     *otherroots.Roots
+	groups    *multicast.Groups
+	predictor *predict.Predictor // nil: off
 
-	roundTrips  func([]fsm.RoundTrip)
+	sockets *Sockets
+	tcp     TCP // nil: none
+	silence func(member uint16) (time.Duration, bool)
+	hearing Hearing // nil: none
+	hashing func()
+	moons   map[uint64]Moon // by world ID; never changes
+
 	controller  NetworkController        // nil: none
 	credentials CredentialsReceiver      // the controller, or nil
 	reports     ReportReceiver           // the same
@@ -98,56 +90,25 @@ type Root struct {
 	upstream    atomic.Pointer[Upstream] // nil: off
 	watches     atomic.Pointer[[]*watch] // nil: none
 
-	handoffs HandoffSink
-	steer    Steer
-	hints    chan *session // to the handoff manager: peers that another member should serve; nil: there is no manager
-	arrivals chan *session // to the handoff manager: peers that arrive or have arrived
-	wake     chan struct{} // wakes the handoff manager; holds one
-
-	predictor *predictor // nil: off
-
 	roams          chan roam          // to the maintenance loop
 	roamedPartners chan roamedPartner // to the maintenance loop
 	requests       chan request       // to the maintenance loop
-	rootEvents     chan rootEvent     // to the maintenance loop
-	rootMessages   chan rootMessage   // to the maintenance loop
+	hubs           hubs
+	history        reset.History
 
-	resets   *reset.Queue[resetTarget] // to the maintenance loop
-	signsOut *reset.Outbox             // the same, on their way to other members
-	hubs     hubs
-	history  reset.History
-
-	pacer       pace.Pacer
-	standbyLack atomic.Pointer[standbyLack] // nil: none
-
-	start     <-chan struct{}                 // see [Options.Start]
-	changed   atomic.Pointer[changedSessions] // nil: no process is about to take over
-	answer    func([]byte) []byte             // see [Root.SetAnswers]
+	start     <-chan struct{}     // see [Options.Start]
+	answer    func([]byte) []byte // see [Root.SetAnswers]
 	questions chan question
 
-	started   time.Time
-	startedMS int64
-
-	rules     atomic.Pointer[rules] // see rulesOf
-	sessions  *sessionTable
-	parked    *parkedTable
-	prepared  atomic.Pointer[sessionTable] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
+	prepared  atomic.Pointer[session.Table] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
 	queues    queues
 	access    access
-	pairs     *pairTable
-	newPeers  *PrefixLimiter
-	rekeys    *PrefixLimiter
-	fragments *PrefixLimiter
-	relayed   Bucket // fragments from foreign roots, which relay for all devices of their planet
-	sources   *endpointLimiter
-	configs   *endpointLimiter // requests for configurations of networks
-	limitHits LimitHits
-
-	counting sync.Mutex // guards counters: the slice, not its elements
-	counters []*counters
-
-	samples chan rttSample   // to the handoff manager
-	rows    chan measuredRow // to the maintenance loop
+	newPeers  *limiter.PrefixLimiter
+	rekeys    *limiter.PrefixLimiter
+	fragments *limiter.PrefixLimiter
+	relayed   limiter.Bucket // fragments from foreign roots, which relay for all devices of their planet
+	sources   *limiter.EndpointLimiter
+	configs   *limiter.EndpointLimiter // requests for configurations of networks
 
 	assembling sync.Mutex // guards assembler
 	assembler  *vl1.Assembler
@@ -155,35 +116,28 @@ type Root struct {
 
 // New returns a Root. It serves nothing before Run.
 func New(o Options) *Root {
-	now := time.Now()
 	r := &Root{
-		sockets: o.Sockets, tcp: o.TCP, lane: o.Lane, member: o.Member, link: o.Link, self: o.Identity, view: o.View, sink: o.Sink,
-		groups: o.Groups, limits: o.Limits, version: o.Version, keepWarm: o.KeepWarm, aes: o.AES, hashing: o.Hashing,
-		roundTrips: o.RoundTrips, handoffs: o.Handoffs, steer: o.Steer, start: o.Start, silence: o.Silence, hearing: o.Hearing,
-		started: now, startedMS: now.UnixMilli(),
-		sessions:  newSessionTable(o.Limits.MaxSessions),
-		parked:    newParkedTable(o.Limits.MaxSessions),
+		sockets: o.Sockets, tcp: o.TCP, hashing: o.Hashing, start: o.Start, silence: o.Silence, hearing: o.Hearing,
+		roots:     otherroots.New(),
+		predictor: predict.New(o.Prediction),
 		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
-		samples:   make(chan rttSample, sampleQueue),
-		rows:      make(chan measuredRow, rowQueue),
-		pairs:     newPairTable(pairSlots),
-		newPeers:  NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
-		rekeys:    NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
-		fragments: NewPrefixLimiter(prefixSlots, fragmentRate, fragmentBurst),
-		sources:   newEndpointLimiter(prefixSlots, o.Limits.RelayFrom, int(o.Limits.RelayFrom)),
-		configs:   newEndpointLimiter(prefixSlots, configRate, configBurst),
+		newPeers:  limiter.NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
+		rekeys:    limiter.NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
+		fragments: limiter.NewPrefixLimiter(prefixSlots, fragmentRate, fragmentBurst),
+		sources:   limiter.NewEndpointLimiter(prefixSlots, o.Limits.RelayFrom, int(o.Limits.RelayFrom)),
+		configs:   limiter.NewEndpointLimiter(prefixSlots, configRate, configBurst),
 		assembler: vl1.NewAssembler(assemblies, perSource),
 		moons:     make(map[uint64]Moon, len(o.Moons)),
 	}
-	r.roams, r.roamedPartners = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue)
-	r.requests, r.rootEvents = make(chan request, roamQueue), make(chan rootEvent, rootEventQueue)
-	r.rootMessages, r.resets = make(chan rootMessage, rootEventQueue), reset.NewQueue[resetTarget]()
-	r.signsOut = reset.NewOutbox()
-	r.around.Store(&surroundings{})
-	r.predictor = newPredictor(o.Prediction)
-	if o.Handoffs != nil && o.Link != nil {
-		r.hints, r.arrivals, r.wake = make(chan *session, hintQueue), make(chan *session, hintQueue), make(chan struct{}, 1)
-	}
+	r.shared = core.NewShared(core.Options{
+		Member: o.Member, Self: o.Identity, Version: o.Version, View: o.View, Sink: o.Sink,
+		Listeners: o.Sockets.listeners, TCP: o.TCP, Lane: o.Lane, NewLink: o.Link, Limits: o.Limits, KeepWarm: o.KeepWarm, AES: o.AES,
+		IsUpstreamRoot: r.isUpstreamRoot, IsMoon: r.isMoon, Ended: r.access.forget,
+	})
+	r.handoffs = handoff.New(r.shared, handoff.Options{Log: o.Handoffs, SteerForTests: o.Steer, RoundTrips: o.RoundTrips})
+	r.standbys = standby.New(r.shared)
+	r.groups = multicast.New(r.shared, o.Groups)
+	r.roams, r.roamedPartners, r.requests = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue), make(chan request, roamQueue)
 	for _, m := range o.Moons {
 		r.moons[m.ID] = m
 	}
@@ -191,7 +145,6 @@ func New(o Options) *Root {
 }
 
 const (
-	pairSlots     = 1 << 18 // pairs of peers with relayed packets at a time: 2 MiB
 	prefixSlots   = 1 << 16
 	assemblies    = 256 // packets to the root whose fragments arrive at a time
 	perSource     = 32  // assemblies from one IP address, which may be the NAT of an office
@@ -249,12 +202,12 @@ func (r *Root) Run(ctx context.Context) error {
 
 // startWorkers starts all that read, and all that send by themselves. They cancel ctx if a socket fails.
 func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel context.CancelCauseFunc) {
-	for port, l := range r.sockets.listeners {
-		for group, conn := range l.conns {
+	for port, l := range r.shared.Listeners {
+		for group, conn := range l.Conns {
 			w := r.newWorker(group)
 			wg.Go(func() {
 				if err := w.read(conn, port); err != nil {
-					cancel(fmt.Errorf("read from UDP socket %v: %w", l.addr, err))
+					cancel(fmt.Errorf("read from UDP socket %v: %w", l.Addr, err))
 				}
 			})
 		}
@@ -262,7 +215,7 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 	if r.tcp != nil {
 		w := r.newWorker(0)
 		wg.Go(func() {
-			if err := w.read(r.tcp, len(r.sockets.listeners)); err != nil {
+			if err := w.read(r.tcp, len(r.shared.Listeners)); err != nil {
 				cancel(fmt.Errorf("read from TCP connections: %w", err))
 			}
 		})
@@ -275,7 +228,7 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 			w.serveQueue(ctx, r.queues.known)
 		})
 	}
-	for range max(1, r.limits.ValidationWorkers) {
+	for range max(1, r.shared.Limits.ValidationWorkers) {
 		w := r.newWorker(0)
 		wg.Go(func() {
 			lowerPriority(niceForStrangers)
@@ -283,13 +236,13 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 			w.serveQueue(ctx, r.queues.unknown)
 		})
 	}
-	if r.hints != nil {
-		c := &handoffManager{w: r.newWorker(0), moves: map[peerFamily]*move{}, runs: map[peerFamily]*measurementRun{}}
-		wg.Go(func() { c.run(ctx) })
+	if r.handoffs.HasManager() {
+		manager := handoff.NewManager(r.newWorker(0).handoffs)
+		wg.Go(func() { manager.Run(ctx) })
 	}
 	if r.predictor != nil {
 		w := r.newWorker(0)
-		wg.Go(func() { r.predictor.run(ctx, w) })
+		wg.Go(func() { r.predictor.Run(ctx, w.Worker) })
 	}
 	maintenance := r.newWorker(0)
 	wg.Go(func() { maintenance.maintain(ctx) })
@@ -301,43 +254,15 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 
 // Fence stops or resumes all answers to clients. A member that the cluster declared down must be silent, because others take its peers.
 func (r *Root) Fence(on bool) {
-	r.fenced.Store(on)
-	if r.lane != nil {
-		r.lane.RevokeAll()
-	}
-}
-
-// clock returns milliseconds since 1970. It never goes back.
-func (r *Root) clock() int64 { return r.startedMS + time.Since(r.started).Milliseconds() }
-
-// portFor returns the first listen address from which this member can reach an endpoint in the log.
-func (r *Root) portFor(to netip.AddrPort) (int32, bool) {
-	for port := range r.portsFor(to) {
-		return port, true
-	}
-	return 0, false
-}
-
-// portsFor returns all such listen addresses. The NAT of a client admits packets only from the one that the client sends to.
-func (r *Root) portsFor(to netip.AddrPort) iter.Seq[int32] {
-	return func(yield func(int32) bool) {
-		for i, l := range r.sockets.listeners {
-			if to.IsValid() && l.addr.Addr().Is4() == to.Addr().Is4() && !yield(int32(i)) {
-				return
-			}
-		}
+	r.shared.Fenced.Store(on)
+	if r.shared.Lane != nil {
+		r.shared.Lane.RevokeAll()
 	}
 }
 
 // Sockets are the UDP sockets of a root. They are opened before anything else, because a port in use is the most common error at a start.
 type Sockets struct {
-	listeners []listener
-}
-
-// listener is one listen address, with a socket for each group of workers.
-type listener struct {
-	addr  netip.AddrPort
-	conns []udp.Conn
+	listeners []core.Listener
 }
 
 // Listen opens the given number of sockets on each address. An error names the address and the fix.
@@ -354,15 +279,15 @@ func Listen(addrs []netip.AddrPort, workers int, open udp.ListenFunc, o udp.Opti
 			addr = probe.LocalAddr()
 			_ = probe.Close()
 		}
-		l := listener{addr: addr}
+		l := core.Listener{Addr: addr}
 		for range max(1, workers) {
-			c, err := open(l.addr, o)
+			c, err := open(l.Addr, o)
 			if err != nil {
 				s.listeners = append(s.listeners, l)
 				return nil, errors.Join(err, s.Close())
 			}
-			l.addr = c.LocalAddr() // all sockets use the port that the first one got
-			l.conns = append(l.conns, c)
+			l.Addr = c.LocalAddr() // all sockets use the port that the first one got
+			l.Conns = append(l.Conns, c)
 		}
 		s.listeners = append(s.listeners, l)
 	}
@@ -376,7 +301,7 @@ func (s *Sockets) Add(o *Sockets) { s.listeners = append(s.listeners, o.listener
 func (s *Sockets) Close() error {
 	var errs []error
 	for _, l := range s.listeners {
-		for _, c := range l.conns {
+		for _, c := range l.Conns {
 			errs = append(errs, c.Close())
 		}
 	}
@@ -386,7 +311,7 @@ func (s *Sockets) Close() error {
 // groups returns how many sockets each address has.
 func (s *Sockets) groups() (n int) {
 	for _, l := range s.listeners {
-		n = max(n, len(l.conns))
+		n = max(n, len(l.Conns))
 	}
 	return n
 }
@@ -394,7 +319,7 @@ func (s *Sockets) groups() (n int) {
 // Readers returns how many goroutines read from the sockets.
 func (s *Sockets) Readers() (n int) {
 	for _, l := range s.listeners {
-		n += len(l.conns)
+		n += len(l.Conns)
 	}
 	return n
 }
@@ -403,7 +328,7 @@ func (s *Sockets) Readers() (n int) {
 func (s *Sockets) Addrs() []netip.AddrPort {
 	addrs := make([]netip.AddrPort, len(s.listeners))
 	for i, l := range s.listeners {
-		addrs[i] = l.addr
+		addrs[i] = l.Addr
 	}
 	return addrs
 }

@@ -1,14 +1,15 @@
 package packetpath
 
 import (
-	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/otherroots"
+	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/reset"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
 const (
@@ -48,89 +49,48 @@ func (s silence) isLost() bool {
 	return s.isApart() && (s.ticks >= memberLostAlone || s.othersAsked && s.ticks >= memberLostAfter)
 }
 
-// surroundings is what this member hears of other members and other roots. It is newer than the log, and needs no quorum. The maintenance
-// loop publishes it, and it never changes afterwards.
-type surroundings struct {
-	roots        []OtherRoot
-	via          origin           // where another root relays; invalid: nowhere
-	viaRoot      vl1.Address      // that root
-	viaKeepsOpen bool             // that root is a rootd, which keeps the NATs of its clients open
-	silent       []table.MemberID // up in the log, but not heard or not reached
-	lost         []table.MemberID // those that have been silent for long
-	isWithdrawn  bool             // clients should prefer any other way, see takeover.go
-	withdrawnMs  int64            // when that last began
-	rescues      bool             // this cluster can move the clients of a dead member, so other roots need not
-}
-
-func (a *surroundings) hears(m table.MemberID) bool { return !slices.Contains(a.silent, m) }
-
-func (a *surroundings) hasOtherRoot() bool { return a.via.addr.IsValid() }
-
-// hasFailedMember reports whether a member other than self is lost or down, or has an endpoint of a family that counts as closed.
-func (a *surroundings) hasFailedMember(state *fsm.State, self table.MemberID, v6 bool) bool {
-	for i := range state.Members {
-		m := &state.Members[i]
-		isClosed := func(ep netip.AddrPort) bool { return ep.Addr().Is4() != v6 && !answers(state, m, ep) }
-		if m.ID != self && (m.Status == fsm.StatusDown || slices.ContainsFunc(m.Endpoints, isClosed)) {
-			return true
-		}
-	}
-	return len(a.lost) > 0
-}
-
-func (a *surroundings) equal(b *surroundings) bool {
-	sameMembers := slices.Equal(a.silent, b.silent) && slices.Equal(a.lost, b.lost)
-	sameRoots := a.via == b.via && a.viaKeepsOpen == b.viaKeepsOpen && slices.Equal(a.roots, b.roots)
-	return sameMembers && sameRoots && a.isWithdrawn == b.isWithdrawn && a.rescues == b.rescues
-}
-
 // lookout finds out the surroundings. The maintenance loop owns it.
 type lookout struct {
-	roots       rootWatch
+	roots       otherroots.Watch
 	silentTicks map[table.MemberID]int
 	epoch       uint16 // of this member, when it last served
-	next        surroundings
+	next        core.Surroundings
 }
 
 // lookAround publishes the surroundings, and asks for the sweeps that their changes need.
 func (w *worker) lookAround(l *lookout, hasClients bool) {
-	r, next := w.root, &l.next
-	if due := w.watchRoots(&l.roots, hasClients); due != noSweep {
-		r.resets.AddSweep(sweepReasons[due])
+	next := &l.next
+	if due := w.roots.Probe(&l.roots, hasClients); due != otherroots.NoSweep {
+		w.Resets.AddSweep(sweepReasons[due])
 	}
-	*next = surroundings{roots: next.roots[:0], silent: next.silent[:0], lost: next.lost[:0]}
-	for _, o := range l.roots.all {
-		next.roots = append(next.roots, o.OtherRoot)
-	}
-	if o := l.roots.nearest(w.around.via); o != nil {
-		next.via, next.viaRoot, next.viaKeepsOpen = o.to, o.Root, o.loops
-	}
+	*next = core.Surroundings{Silent: next.Silent[:0], Lost: next.Lost[:0]}
+	next.Via, next.ViaRoot, next.ViaKeepsOpen = l.roots.Via(w.Around.Via)
 	inMinority := w.listenToMembers(l)
-	next.isWithdrawn = (inMinority && !next.hasOtherRoot()) || w.now < l.roots.accusedUntil
-	next.withdrawnMs = w.around.withdrawnMs
-	if next.isWithdrawn && !w.around.isWithdrawn {
-		next.withdrawnMs = w.now
+	next.IsWithdrawn = (inMinority && !next.HasOtherRoot()) || l.roots.IsAccused(w.Now)
+	next.WithdrawnMs = w.Around.WithdrawnMs
+	if next.IsWithdrawn && !w.Around.IsWithdrawn {
+		next.WithdrawnMs = w.Now
 	}
-	next.rescues = !next.isWithdrawn && canRescue(r.view.State(), next)
-	relaysAgain := w.around.isWithdrawn && !next.isWithdrawn
+	next.Rescues = !next.IsWithdrawn && canRescue(w.View.State(), next)
+	relaysAgain := w.Around.IsWithdrawn && !next.IsWithdrawn
 	if w.hasReturned(l) || relaysAgain {
-		r.resets.AddSweep(reset.MemberBack)
+		w.Resets.AddSweep(reset.MemberBack)
 	}
 
-	if !next.equal(w.around) {
+	if !next.Equal(w.Around) {
 		published := *next
-		*next = surroundings{}
-		if r.lane != nil && !slices.Equal(published.silent, w.around.silent) {
-			r.lane.RevokeAll()
+		*next = core.Surroundings{}
+		if w.Lane != nil && !slices.Equal(published.Silent, w.Around.Silent) {
+			w.Lane.RevokeAll()
 		}
-		w.around = &published
-		r.around.Store(&published)
+		w.Around = &published
+		w.Published.Store(&published)
 	}
 }
 
 // canRescue reports whether the log could declare a dead member down now, and the others would take its clients. If two members are
 // silent, one may be the standby for clients of the other.
-func canRescue(state *fsm.State, around *surroundings) bool {
+func canRescue(state *fsm.State, around *core.Surroundings) bool {
 	voters, heard := 0, 0
 	for _, server := range state.Voters.Servers {
 		if !server.Voter {
@@ -138,12 +98,12 @@ func canRescue(state *fsm.State, around *surroundings) bool {
 		}
 		voters++
 		m, isMember := state.Member(fsm.ServerMember(server.ID))
-		if isMember && m.Status == fsm.StatusUp && around.hears(m.ID) {
+		if isMember && m.Status == fsm.StatusUp && around.Hears(m.ID) {
 			heard++
 		}
 	}
 	isOn := state.Settings.RescueRate != 0 && state.Settings.MemberLostAfter != 0
-	return isOn && len(state.Members) > 1 && len(around.silent) <= 1 && 2*heard > voters
+	return isOn && len(state.Members) > 1 && len(around.Silent) <= 1 && 2*heard > voters
 }
 
 // listenToMembers notes the members that are silent, and reports whether this member hears no more than half of those that are up.
@@ -152,12 +112,12 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 	if r.silence == nil {
 		return false
 	}
-	state := r.view.State()
+	state := w.View.State()
 	up, apart := 1, 0
-	canAsk := state.Feature() >= witnessLevel && !mayBeCutOff(othersUp(state, r.member), w.around, l.roots.lastAnswerMs(), w.now)
+	canAsk := state.Feature() >= placement.WitnessLevel && !mayBeCutOff(placement.OthersUp(state, w.Member), w.Around, l.roots.LastAnswerMs(), w.Now)
 	for i := range state.Members {
 		m := &state.Members[i]
-		if m.ID == r.member || m.Status != fsm.StatusUp {
+		if m.ID == w.Member || m.Status != fsm.StatusUp {
 			delete(l.silentTicks, m.ID)
 			continue
 		}
@@ -166,12 +126,12 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 		if !ever || silentFor < memberSilentAfter {
 			delete(l.silentTicks, m.ID)
 			if link, ok := r.hearing.(oneWayHearing); ok && link.IsDeaf(uint16(m.ID)) { // it lives, so only packets must go around
-				l.next.silent = append(l.next.silent, m.ID)
+				l.next.Silent = append(l.next.Silent, m.ID)
 			}
 			continue
 		}
 		l.silentTicks[m.ID]++
-		l.next.silent = append(l.next.silent, m.ID)
+		l.next.Silent = append(l.next.Silent, m.ID)
 		s := silence{ticks: l.silentTicks[m.ID]}
 		if r.hearing != nil {
 			s.mayBeLoss, s.witnessed = r.hearing.MayBeLoss(uint16(m.ID)), r.hearing.Witnessed(uint16(m.ID))
@@ -181,41 +141,35 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 			apart++
 		}
 		if s.isLost() {
-			l.next.lost = append(l.next.lost, m.ID)
+			l.next.Lost = append(l.next.Lost, m.ID)
 		}
 	}
 	return 2*apart >= up
 }
 
-func othersUp(state *fsm.State, self table.MemberID) (n int) {
-	for i := range state.Members {
-		if m := &state.Members[i]; m.ID != self && m.Status == fsm.StatusUp {
-			n++
-		}
-	}
-	return n
-}
-
 // isOutnumbered reports whether this member is withdrawn, and the members that it does not hear are more than half of those that are up.
 // If they live, they take its clients.
 func (w *worker) isOutnumbered() bool {
-	up := 1 + othersUp(w.root.view.State(), w.root.member)
-	return w.around.isWithdrawn && 2*len(w.around.silent) > up
+	up := 1 + placement.OthersUp(w.View.State(), w.Member)
+	return w.Around.IsWithdrawn && 2*len(w.Around.Silent) > up
 }
 
 // mayBeCutOff reports whether the other root has fallen silent together with all other members. The verdict on that root takes a moment
 // longer. Until then this member does not withdraw, and its offer would take a device that it cannot serve from a member that lives.
-func mayBeCutOff(othersUp int, around *surroundings, rootAnsweredMs, now int64) bool {
-	return len(around.silent) >= othersUp && around.hasOtherRoot() && now-rootAnsweredMs > memberSilentAfter.Milliseconds()
+func mayBeCutOff(othersUp int, around *core.Surroundings, rootAnsweredMs, now int64) bool {
+	return len(around.Silent) >= othersUp && around.HasOtherRoot() && now-rootAnsweredMs > memberSilentAfter.Milliseconds()
 }
 
 // hasReturned reports whether this process has begun another epoch. All its attachments have ended with the one before.
 func (w *worker) hasReturned(l *lookout) bool {
-	self, ok := w.root.view.State().Member(w.root.member)
-	if !ok || self.Status != fsm.StatusUp || w.root.fenced.Load() {
+	self, ok := w.View.State().Member(w.Member)
+	if !ok || self.Status != fsm.StatusUp || w.Fenced.Load() {
 		return false
 	}
 	before := l.epoch
 	l.epoch = self.Epoch
 	return before != 0 && before != self.Epoch
 }
+
+// OtherRoots returns the verdicts of this member on the other roots of the planet. Do not change the slice.
+func (r *Root) OtherRoots() []OtherRoot { return r.roots.Verdicts() }

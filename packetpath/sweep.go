@@ -1,6 +1,10 @@
 package packetpath
 
-import "github.com/rootd/rootd/packetpath/internal/reset"
+import (
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
+)
 
 const (
 	// A root that comes and goes must not have all clients reset all the time.
@@ -14,32 +18,32 @@ const (
 type sweep struct {
 	reason     reset.Reason
 	shardsLeft int
-	begun      Bucket
+	begun      limiter.Bucket
 }
 
 func (sw *sweep) isRunning() bool { return sw.shardsLeft > 0 }
 
 // advanceSweep begins a sweep if one waits, and goes on with the present one. A new sweep starts the present one again.
 func (r *resetter) advanceSweep() {
-	w, sw, queue := r.w, &r.sweep, r.w.root.resets
-	if w.root.fenced.Load() || !w.root.TakesOver() {
+	w, sw, queue := r.w, &r.sweep, r.w.Resets
+	if w.Fenced.Load() || !w.TakesOver() {
 		queue.CancelSweeps()
 		sw.shardsLeft = 0
 		return
 	}
-	if queue.HasSweep() && sw.begun.Take(w.now, 1, sweepRate, sweepBurst) {
+	if queue.HasSweep() && sw.begun.Take(w.Now, 1, sweepRate, sweepBurst) {
 		var running reset.Set
 		if sw.isRunning() {
 			running = sw.reason.Set()
 		}
-		sw.reason, sw.shardsLeft = queue.TakeSweep(running), sessionShards
+		sw.reason, sw.shardsLeft = queue.TakeSweep(running), session.Shards
 		if sw.reason.Rule().Scope != reset.OldClients {
-			w.inc(Sweeps)
+			w.Inc(Sweeps)
 		}
 	}
 	for sw.isRunning() && r.hasRoomForPrecautions() && r.hasBudget() {
 		sw.shardsLeft--
-		w.root.sessions.each(sw.shardsLeft, func(s *session) { w.root.reportSign(sw.reason, s, nil) })
+		w.Sessions.Each(sw.shardsLeft, func(s *session.Session) { w.ReportSign(sw.reason, s, nil) })
 		r.drain()
 	}
 }

@@ -3,10 +3,11 @@ package packetpath
 import (
 	"encoding/binary"
 	"net/netip"
-	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -35,90 +36,74 @@ func PackEndpoint(e netip.AddrPort) netip.Addr {
 	return netip.AddrFrom16(b)
 }
 
-// UnpackEndpoint returns the endpoint.
-func UnpackEndpoint(a netip.Addr) netip.AddrPort {
-	b := a.As16()
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[12:])), binary.BigEndian.Uint16(b[10:]))
-}
-
 const tcpHelloEvery = 2_000 // ms between two HELLOs to the sender of relayed packets
 
 // helloOverTCP sends a HELLO to the sender of a relayed packet if its connection is new. The client does not notice a new connection, and may send
 // nothing to the root for minutes. No packet would reach it in that time.
-func (w *worker) helloOverTCP(a vl1.Address, from origin) {
+func (w *worker) helloOverTCP(a vl1.Address, from session.Origin) {
 	r := w.root
-	s := r.sessions.get(a)
+	s := w.Sessions.Get(a)
 	if s != nil {
-		if at := s.best.Load(); at != nil && at.addr == from.addr {
+		if at := s.Best.Load(); at != nil && at.Addr == from.Addr {
 			return
 		}
 	}
-	if !r.pairs.Due(a, r.self.Address, w.now, tcpHelloEvery) {
+	if !w.Pairs.Due(a, w.Self.Address, w.Now, tcpHelloEvery) {
 		return
 	}
 	if s == nil {
 		id, known := w.identity(a)
-		if !known || !r.rekeys.Take(from.addr.Addr(), w.now, 1) {
+		if !known || !r.rekeys.Take(from.Addr.Addr(), w.Now, 1) {
 			return
 		}
-		key, err := r.self.Agree(&id.Key)
+		key, err := w.Self.Agree(&id.Key)
 		if err != nil {
 			return
 		}
-		s = &session{id: id, key: key} // temporary: the answer creates the real session
+		s = &session.Session{ID: id, Key: key} // temporary: the answer creates the real session
 	}
-	w.inc(Challenges)
-	w.sendHello(from, s)
+	w.Inc(Challenges)
+	w.SendHello(from, s)
 }
 
 // noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and the other roots
 // must learn another endpoint with each new connection, and when UDP is back. A reset does both. before is the path that relays used until
 // now, or nil. Its partners were reset a minute ago, when its UDP fell silent.
-func (w *worker) noticeConnection(s *session, at, before *path) {
+func (w *worker) noticeConnection(s *session.Session, at, before *session.Path) {
 	w.noteRelayOfOtherRoot(s, at, before)
-	usedTCP := before != nil && before.tcp
-	if !at.tcp && !usedTCP || !w.testsPaths() || !w.isClient(s) {
+	usedTCP := before != nil && before.TCP
+	if !at.TCP && !usedTCP || !w.TestsPaths() || !w.IsClient(s) {
 		return
 	}
-	w.root.reportSign(reset.TCPChanged, s, at)
+	w.ReportSign(reset.TCPChanged, s, at)
 }
 
 // noteRelayOfOtherRoot remembers the direct paths of a client whose packets have begun to come from the TCP relay of another root. The one
 // that relays used may lead to a socket that the client has lost in a restart.
-func (w *worker) noteRelayOfOtherRoot(s *session, at, before *path) {
-	if before == nil || before.tcp || !w.isAtOtherRoot(at) || w.isAtOtherRoot(before) {
+func (w *worker) noteRelayOfOtherRoot(s *session.Session, at, before *session.Path) {
+	if before == nil || before.TCP || !w.IsAtOtherRoot(at) || w.IsAtOtherRoot(before) {
 		return
 	}
-	var direct []origin
-	s.mu.Lock()
-	for _, p := range s.paths {
-		if p.confirmed.Load() && !p.tcp && p.addr.Addr() == before.addr.Addr() {
-			direct = append(direct, p.origin)
+	var direct []session.Origin
+	for _, p := range s.AllPaths(nil) {
+		if p.Confirmed.Load() && !p.TCP && p.Addr.Addr() == before.Addr.Addr() {
+			direct = append(direct, p.Origin)
 		}
 	}
-	s.mu.Unlock()
-	s.partnersOrNew().beforeRelay.Store(&direct)
-}
-
-// pathsBeforeRelay returns those paths. Do not change the slice.
-func (s *session) pathsBeforeRelay() []origin {
-	if p := s.partners.Load(); p != nil && p.beforeRelay.Load() != nil {
-		return *p.beforeRelay.Load()
-	}
-	return nil
+	s.PartnersOrNew().BeforeRelay.Store(&direct)
 }
 
 // sendDirectPaths passes them on to a member to which the client has gone.
-func (w *worker) sendDirectPaths(to table.MemberID, s *session) {
-	paths := s.pathsBeforeRelay()
+func (w *worker) sendDirectPaths(to table.MemberID, s *session.Session) {
+	paths := s.PathsBeforeRelay()
 	if len(paths) == 0 {
 		return
 	}
-	b := s.id.Address.Append(nil)
+	b := s.ID.Address.Append(nil)
 	for _, direct := range paths {
-		b = vl1.AppendEndpoint(b, direct.addr)
+		b = vl1.AppendEndpoint(b, direct.Addr)
 	}
-	w.notify(to, kindDirectPaths, b)
+	w.Notify(to, core.KindDirectPaths, b)
 }
 
 // directPathsFromMember handles that message. Most NATs show the same endpoint to all members.
@@ -126,20 +111,20 @@ func (w *worker) directPathsFromMember(b []byte) {
 	if len(b) < vl1.AddressLen {
 		return
 	}
-	s := w.root.sessions.get(vl1.AddressFrom(b))
-	var direct []origin
-	for b = b[vl1.AddressLen:]; len(b) > 0 && len(direct) < maxPaths; {
+	s := w.Sessions.Get(vl1.AddressFrom(b))
+	var direct []session.Origin
+	for b = b[vl1.AddressLen:]; len(b) > 0 && len(direct) < session.MaxPaths; {
 		endpoint, size, err := vl1.DecodeEndpoint(b)
 		if err != nil {
 			return
 		}
-		if port, ok := w.root.portFor(endpoint); ok {
-			direct = append(direct, origin{addr: endpoint, port: port})
+		if port, ok := w.PortFor(endpoint); ok {
+			direct = append(direct, session.Origin{Addr: endpoint, Port: port})
 		}
 		b = b[size:]
 	}
 	if s != nil && len(direct) > 0 {
-		s.partnersOrNew().beforeRelay.CompareAndSwap(nil, &direct)
+		s.PartnersOrNew().BeforeRelay.CompareAndSwap(nil, &direct)
 	}
 }
 
@@ -147,55 +132,22 @@ func (w *worker) directPathsFromMember(b []byte) {
 // may work again. The client keeps them open, because it sends each packet over UDP, too. But it does not notice that before it
 // receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
 // drop the ECHO that confirms the path.
-func (w *worker) askPastRelay(s *session, silent *path) {
-	if !w.isAtOtherRoot(silent) {
+func (w *worker) askPastRelay(s *session.Session, silent *session.Path) {
+	if !w.IsAtOtherRoot(silent) {
 		return
 	}
-	for _, direct := range s.pathsBeforeRelay() {
-		w.seal(direct, s, vl1.AppendWhois(w.packet(s.id.Address, vl1.VerbWhois), w.root.self.Address))
+	for _, direct := range s.PathsBeforeRelay() {
+		w.Seal(direct, s, vl1.AppendWhois(w.Packet(s.ID.Address, vl1.VerbWhois), w.Self.Address))
 	}
-}
-
-// keepsForRelay reports whether a client must stay at this member while it comes through the relay of another root. Its NAT may admit no
-// other member on its direct path, so none could reach it if that root failed after UDP has come back.
-func (w *worker) keepsForRelay(s *session, v6 bool) bool {
-	at := s.family(v6).Load()
-	return len(s.pathsBeforeRelay()) > 0 && at != nil && w.isAtOtherRoot(at)
-}
-
-// isAtOtherRoot reports whether a path leads to an IP address of another root of the planet.
-func (w *worker) isAtOtherRoot(at *path) bool {
-	planet := w.root.view.State().Planet
-	if planet == nil {
-		return false
-	}
-	sameIP := func(e netip.AddrPort) bool { return e.Addr() == at.addr.Addr() }
-	for i := range planet.World.Roots {
-		root := &planet.World.Roots[i]
-		if root.Identity.Address != w.root.self.Address && slices.ContainsFunc(root.Endpoints, sameIP) {
-			return true
-		}
-	}
-	return false
 }
 
 // dropClosed removes the paths of connections that have ended.
-func (w *worker) dropClosed(s *session) {
-	if at := s.best.Load(); at == nil || !at.tcp || w.root.tcp.Open(at.addr) {
+func (w *worker) dropClosed(s *session.Session) {
+	if at := s.Best.Load(); at == nil || !at.TCP || w.root.tcp.Open(at.Addr) {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.paths = slices.DeleteFunc(s.paths, func(p *path) bool { return p.tcp && !w.root.tcp.Open(p.addr) })
-	s.choose()
+	s.RemovePaths(func(p *session.Path) bool { return p.TCP && !w.root.tcp.Open(p.Addr) })
 }
 
-// onlyTCP marks the IPv4 UDP paths as unconfirmed, because a client uses TCP only while it receives nothing over UDP. It is called with mu
-// held.
-func (s *session) onlyTCP() {
-	for _, p := range s.paths {
-		if !p.tcp && p.addr.Addr().Is4() {
-			p.confirmed.Store(false)
-		}
-	}
-}
+// UnpackEndpoint returns the endpoint.
+func UnpackEndpoint(a netip.Addr) netip.AddrPort { return core.UnpackEndpoint(a) }

@@ -6,6 +6,9 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/multicast"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -65,7 +68,7 @@ func (r *Root) upstreamOf(device vl1.Address) Upstream {
 
 // Identities returns the identity of the root, and then those that it hosts, ascending by address.
 func (r *Root) Identities() []*vl1.SecretIdentity {
-	all := []*vl1.SecretIdentity{r.self}
+	all := []*vl1.SecretIdentity{r.shared.Self}
 	if h := r.hosting.Load(); h != nil {
 		for _, id := range h.ids {
 			all = append(all, id.SecretIdentity)
@@ -87,13 +90,13 @@ func (r *Root) moon(id uint64) (Moon, bool) {
 }
 
 // Origin is where a datagram came from, and how to answer it. Origins are comparable, and the zero value means none.
-type Origin struct{ o origin }
+type Origin struct{ o session.Origin }
 
 // Endpoint returns the sender.
-func (o Origin) Endpoint() netip.AddrPort { return o.o.addr }
+func (o Origin) Endpoint() netip.AddrPort { return o.o.Addr }
 
 // TCP reports whether the datagram came through a TCP connection.
-func (o Origin) TCP() bool { return o.o.tcp }
+func (o Origin) TCP() bool { return o.o.TCP }
 
 // Wire lends an [Upstream] the buffers and sockets of the calling goroutine. It is valid during the call that got it, or until
 // [Messenger.Flush].
@@ -106,36 +109,36 @@ func (m *Messenger) Wire() Wire {
 }
 
 // Now returns ms since 1970, by a clock that never goes back.
-func (x Wire) Now() int64 { return x.w.now }
+func (x Wire) Now() int64 { return x.w.Now }
 
 // Packet starts a packet. The next call overwrites a packet that was not sealed.
 func (x Wire) Packet(from, to vl1.Address, verb vl1.Verb) vl1.Packet {
-	return x.w.packetFrom(from, to, verb)
+	return x.w.PacketFrom(from, to, verb)
 }
 
 // Seal armors and sends a packet from [Wire.Packet], in fragments if needed, and returns its ID.
 func (x Wire) Seal(to Origin, key *vl1.Key, p vl1.Packet) uint64 {
 	if p.Verb() == vl1.VerbHello {
-		return x.w.sealWith(to.o, key, vl1.SuitePoly1305, p)
+		return x.w.SealWith(to.o, key, vl1.SuitePoly1305, p)
 	}
-	return x.w.sealWith(to.o, key, vl1.SuiteSalsa, p)
+	return x.w.SealWith(to.o, key, vl1.SuiteSalsa, p)
 }
 
 // SealAcross is like Seal, but another member sends the packet: see [Upstream.Deliver].
 func (x Wire) SealAcross(member table.MemberID, key *vl1.Key, p vl1.Packet) bool {
-	return x.w.link != nil && x.w.sendAcross(member, key, x.w.suiteFor(nil), p)
+	return x.w.Link != nil && x.w.sendAcross(member, key, x.w.SuiteFor(nil), p)
 }
 
 // Pass sends a datagram as it is.
-func (x Wire) Pass(to Origin, datagram []byte) { x.w.post(to.o, datagram) }
+func (x Wire) Pass(to Origin, datagram []byte) { x.w.Post(to.o, datagram) }
 
 // Notify sends a message to the upstream of another member. It may get lost.
-func (x Wire) Notify(member table.MemberID, body []byte) { x.w.notify(member, kindUpstream, body) }
+func (x Wire) Notify(member table.MemberID, body []byte) { x.w.Notify(member, core.KindUpstream, body) }
 
 // Dial returns the way to an endpoint from the first socket of its family.
 func (x Wire) Dial(to netip.AddrPort) (Origin, bool) {
-	port, ok := x.w.root.portFor(to)
-	return Origin{origin{addr: to, port: port}}, ok
+	port, ok := x.w.PortFor(to)
+	return Origin{session.Origin{Addr: to, Port: port}}, ok
 }
 
 // Local returns the end of an origin at this member.
@@ -143,13 +146,13 @@ func (x Wire) Local(o Origin) netip.AddrPort { return x.w.root.here(o.o) }
 
 // Hello returns a HELLO without a planet.
 func (x Wire) Hello(from vl1.Identity, to netip.AddrPort) vl1.Hello {
-	v := x.w.root.version
-	return vl1.Hello{Protocol: ProtocolVersion, Major: v.Major, Minor: v.Minor, Revision: v.Revision, Clock: uint64(x.w.now), Identity: from, SentTo: to}
+	v := x.w.Version
+	return vl1.Hello{Protocol: ProtocolVersion, Major: v.Major, Minor: v.Minor, Revision: v.Revision, Clock: uint64(x.w.Now), Identity: from, SentTo: to}
 }
 
 // OKHello returns the answer to a HELLO.
 func (x Wire) OKHello(h *vl1.Hello, from Origin) vl1.OKHello {
-	return x.w.okHello(h.Protocol, h.Clock, from.o.addr)
+	return x.w.okHello(h.Protocol, h.Clock, from.o.Addr)
 }
 
 // Decompress returns an authentic packet with its plain payload, which is valid until the next call.
@@ -171,21 +174,21 @@ func (x Wire) Identity(a vl1.Address) (vl1.Identity, bool) { return x.w.identity
 // do so.
 func (x Wire) UsesRoot(a vl1.Address) bool {
 	r := x.w.root
-	if r.hasOwnPlanet(a) || r.preparedFor(a) != nil || x.w.planetRoot(a) != nil {
+	if r.hasOwnPlanet(a) || r.preparedFor(a) != nil || x.w.PlanetRoot(a) != nil {
 		return true
 	}
-	if s := r.sessions.get(a); s != nil {
-		namesNoPlanet := s.isProbe() || s.protocol() != 0 && s.protocol() < probeProtocol
-		return s.planet.Load() != 0 || namesNoPlanet || len(r.moons) > 0
+	if s := x.w.Sessions.Get(a); s != nil {
+		namesNoPlanet := s.IsProbe() || s.Protocol() != 0 && s.Protocol() < probeProtocol
+		return s.Planet.Load() != 0 || namesNoPlanet || len(r.moons) > 0
 	}
 	var words table.Words
-	return len(r.moons) > 0 && r.view.PeerHot(a, &words) && (words.Endpoint(false).IsValid() || words.Endpoint(true).IsValid())
+	return len(r.moons) > 0 && x.w.View.PeerHot(a, &words) && (words.Endpoint(false).IsValid() || words.Endpoint(true).IsValid())
 }
 
 // IsClient reports whether the sender of a HELLO has the planet of the root, or orbits one of its moons.
 func (x Wire) IsClient(h *vl1.Hello) bool {
 	r := x.w.root
-	if p := r.view.State().Planet; p != nil && h.HasPlanet && h.PlanetID == p.World.ID {
+	if p := x.w.View.State().Planet; p != nil && h.HasPlanet && h.PlanetID == p.World.ID {
 		return true
 	}
 	for _, held := range h.Moons[:h.MoonCount] {
@@ -198,14 +201,14 @@ func (x Wire) IsClient(h *vl1.Hello) bool {
 
 // EndSession makes the root forget the paths of a device that has left its planet.
 func (x Wire) EndSession(a vl1.Address) {
-	if s := x.w.root.sessions.get(a); s != nil {
+	if s := x.w.Sessions.Get(a); s != nil {
 		x.w.endSession(s)
 	}
 }
 
 // Return hands a packet that [Upstream.Receive] has taken back to the root, as it came.
 func (x Wire) Return(p vl1.Packet, from Origin) {
-	x.w.budget = len(p)
+	x.w.Budget = len(p)
 	x.w.toRoot(p, from.o)
 }
 
@@ -219,31 +222,37 @@ func (x Wire) Serve(device vl1.Identity, p vl1.Packet, from Origin) {
 		w.ask(p, &NetworkRequest{Device: device, Controller: p.Dest(), from: from.o, upstream: true})
 		return
 	}
-	if w.refuses(device.Address) {
-		w.inc(AccessRefused)
+	if w.Refuses(device.Address) {
+		w.Inc(AccessRefused)
 		return
 	}
 	switch p.Verb() {
 	case vl1.VerbMulticastLike:
-		w.like(device.Address, p)
+		w.groups.Like(device.Address, p)
 	case vl1.VerbNetworkCredentials:
 		w.presented(device.Address, p)
 		fallthrough
 	case vl1.VerbFrame, vl1.VerbExtFrame, vl1.VerbMulticastFrame, vl1.VerbError:
-		if r.services != nil && p.Dest() == r.self.Address {
+		if r.services != nil && p.Dest() == x.w.Self.Address {
 			r.services.Received(device, ReturnPath{from: from.o}, p.Verb(), p.Payload())
 		}
 	default:
-		w.inc(Ignored)
+		w.Inc(Ignored)
 	}
 }
 
 // Gathered returns the answer to a MULTICAST_GATHER, or nil if this member knows nobody in the group.
 func (x Wire) Gathered(request vl1.Packet, g *vl1.Gather) vl1.Packet {
-	var space [maxGathered]vl1.Address
-	total, members := x.w.gathered(request.Source(), g, space[:0])
+	var space [multicast.MaxGathered]vl1.Address
+	total, members := x.w.groups.Gathered(request.Source(), g, space[:0])
 	if len(members) == 0 {
 		return nil
 	}
 	return vl1.AppendOKGather(x.Packet(request.Dest(), request.Source(), vl1.VerbOK), request.ID(), g.Group, uint32(total), members)
+}
+
+// isUpstreamRoot reports whether a root belongs to the upstream, to which only one member speaks.
+func (r *Root) isUpstreamRoot(a vl1.Address) bool {
+	u := r.upstream.Load()
+	return u != nil && (*u).IsRoot(a)
 }

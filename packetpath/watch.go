@@ -25,8 +25,8 @@ type watch struct {
 func (r *Root) Watch(device vl1.Address, watcher Watcher) (stop func()) {
 	added := &watch{device: device, Watcher: watcher}
 	r.changeWatches(func(all []*watch) []*watch { return append(all, added) })
-	if r.lane != nil {
-		r.lane.Revoke(device) // the express lane would hide relayed packets
+	if r.shared.Lane != nil {
+		r.shared.Lane.Revoke(device) // the express lane would hide relayed packets
 	}
 	return func() {
 		r.changeWatches(func(all []*watch) []*watch { return slices.DeleteFunc(all, func(w *watch) bool { return w == added }) })
@@ -82,8 +82,8 @@ func (w *worker) isWatched(device vl1.Address) bool {
 // Doubt has the path to a device tested. A client that has restarted is then reached on its new path.
 func (m *Messenger) Doubt(device vl1.Address) {
 	m.w.begin()
-	if s := m.w.root.sessions.get(device); s != nil {
-		if at := s.route(m.w.now); at != nil {
+	if s := m.w.Sessions.Get(device); s != nil {
+		if at := s.Route(m.w.Now); at != nil {
 			m.w.requestDoubt(s, at)
 		}
 	}

@@ -1,4 +1,5 @@
-// Package logtest has a log without Raft, for the tests of the packages that serve networks.
+// Package logtest has a log without Raft and a member without a network, for the tests of the packet path and of the packages that serve
+// networks.
 package logtest
 
 import (

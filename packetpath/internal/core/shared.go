@@ -1,0 +1,150 @@
+// Package core has what all parts of the packet path need: the state that they share, and a worker that sends packets to peers and
+// messages to other members.
+package core
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/express"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/packetpath/internal/pace"
+	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/transport/udp"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// Shared is the state that all workers of a member share. Only its atomics, and what has its own lock, change after [NewShared].
+type Shared struct {
+	Options
+	Sessions  *session.Table
+	Published atomic.Pointer[Surroundings] // workers use their copy, Around
+	Fenced    atomic.Bool
+	Rules     placement.Cache
+	Pairs     *limiter.PairTable // when two peers were last introduced
+	LimitHits limiter.LimitHits
+	Pacer     pace.Pacer
+	Resets    *reset.Queue[ResetTarget]
+	SignsOut  *reset.Outbox
+
+	changed atomic.Pointer[changedSessions] // nil: no process is about to take over
+
+	Started   time.Time
+	StartedMS int64
+
+	counting    sync.Mutex // guards allCounters: the slice, not its elements
+	allCounters []*stats.Counters
+}
+
+// Options are the parts of [Shared] that its owner provides.
+type Options struct {
+	Member    table.MemberID
+	Self      *vl1.SecretIdentity
+	Version   Version
+	View      *fsm.View
+	Sink      interface{ Offer([]fsm.Observation) }
+	Listeners []Listener
+	TCP       udp.Conn          // nil: none
+	Lane      *express.Table    // nil: none
+	NewLink   func() LinkSender // nil: there are no other members
+	Limits    limiter.Limits
+	KeepWarm  time.Duration
+	AES       bool
+
+	IsUpstreamRoot func(vl1.Address) bool // only one member speaks to such a root
+	IsMoon         func(vl1.Address) bool // the access rules never refuse the root of a moon
+	Ended          func(*session.Session) // is called after a session was removed
+}
+
+// pairSlots is the number of pairs of peers with relayed packets at a time: 2 MiB.
+const pairSlots = 1 << 18
+
+// NewShared returns the state of a member without sessions.
+func NewShared(o Options) *Shared {
+	now := time.Now()
+	r := &Shared{
+		Options: o, Sessions: session.NewTable(o.Limits.MaxSessions), Pairs: limiter.NewPairTable(pairSlots),
+		Resets: reset.NewQueue[ResetTarget](), SignsOut: reset.NewOutbox(),
+		Started: now, StartedMS: now.UnixMilli(),
+	}
+	r.Published.Store(&Surroundings{})
+	return r
+}
+
+// ProtocolVersion is the protocol version that this root announces. It must be the same on all members and builds, because clients choose
+// their cipher by it. With version 11, all clients use Salsa20/12-Poly1305, and send ECHO as a keep-alive.
+const ProtocolVersion = 11
+
+// IsAt reports whether a peer has a confirmed path from an IP address. Without this check, forged senders could fill the lane.
+func (r *Shared) IsAt(peer vl1.Address, ip netip.Addr) bool {
+	s := r.Sessions.Get(peer)
+	if s == nil {
+		return false
+	}
+	at := s.BestFor(ip).Load()
+	return at != nil && at.Addr.Addr() == ip
+}
+
+// changedSessions are the sessions with a new path since [Shared.TrackChanges].
+type changedSessions struct {
+	mu  sync.Mutex // guards all
+	all map[vl1.Address]*session.Session
+}
+
+// TrackChanges begins to note the sessions that get a new path.
+func (r *Shared) TrackChanges() {
+	r.changed.Store(&changedSessions{all: map[vl1.Address]*session.Session{}})
+}
+
+// Changes returns those sessions.
+func (r *Shared) Changes() []*session.Session {
+	c := r.changed.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.all))
+}
+
+func (r *Shared) NoteChange(s *session.Session) {
+	if c := r.changed.Load(); c != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.all[s.ID.Address] = s
+	}
+}
+
+// Total returns the sum of one counter over all workers.
+func (r *Shared) Total(k stats.Counter) (n uint64) {
+	r.counting.Lock()
+	defer r.counting.Unlock()
+	for _, c := range r.allCounters {
+		n += c.Load(k)
+	}
+	return n
+}
+
+// WarmPause returns the silence, in ms, from which the next visit sends an ECHO.
+func (r *Shared) WarmPause() int64 {
+	every := r.KeepWarm.Milliseconds()
+	return max(every-VisitEvery, every/2)
+}
+
+// Version is the software version that this root reports to clients.
+type Version struct {
+	Major, Minor uint8
+	Revision     uint16
+}
+
+// Clock returns milliseconds since 1970. It never goes back.
+func (r *Shared) Clock() int64 { return r.StartedMS + time.Since(r.Started).Milliseconds() }
+
+// TakesOver reports whether this member resets clients when another root fails.
+func (r *Shared) TakesOver() bool { return r.View.State().Settings.RescueRate != 0 }

@@ -1,0 +1,27 @@
+package core
+
+import (
+	"time"
+
+	"github.com/rootd/rootd/packetpath/internal/session"
+)
+
+// Times, in ms.
+const (
+	ProveEvery   = 1_000   // ms between two of these ECHOs
+	proveFaster  = 400     // the same for clients that answer only one ECHO a second, from all members together
+	hurriedPause = 4_000   // ms, so one with each visit of the maintenance loop
+	reopenedIn   = 3_000   // ms within which an ECHO counts as the answer
+	ReopenFor    = 120_000 // ms of silence after which the client counts as offline
+	FailureInLog = 10_000  // ms after which the log shows that a member or its endpoint has failed
+	SettleFor    = 5_000   // ms until the log shows a peer that has arrived
+)
+
+// The maintenance loop.
+const (
+	MaintainTick  = 100 * time.Millisecond
+	ShardsPerTick = 5                                      // each session is visited every 256/5 ticks, about 5 s
+	VisitEvery    = session.Shards*100/ShardsPerTick + 100 // ms
+	// RestingSessions is so small that the limits of one tick are enough for the visits of a second.
+	RestingSessions = 128
+)

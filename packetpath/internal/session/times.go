@@ -1,0 +1,25 @@
+package session
+
+// Times of sessions, in ms.
+const (
+	FreshEnough  = 60_000    // ms since the last packet on the path of a redirect: the NAT must still be open
+	newsInLog    = 3_000     // ms after which the log has what this member has reported
+	StillHeard   = 30_000    // ms of silence after which a member releases a peer; its own peers send something every 14 to 25 s
+	KeptShorter  = 45_000    // ms: three ECHOs of a client on a path that it keeps
+	keptLonger   = 130_000   // ms: two announcements of multicast groups
+	ProvedFor    = 2_000     // ms after an ECHO in which its answer counts as proof
+	ProveFor     = 3_000     // ms for which an arriving peer gets ECHOs
+	hurryFor     = 1_800_000 // ms for which the keep-alives are more frequent; the cause may also have been a short sleep
+	StandbyEvery = 30_000    // ms between two choices of the standby of a peer
+)
+
+// Versions of the protocol.
+const (
+	// EchoUngated is the first protocol version whose clients answer every ECHO.
+	EchoUngated = 12
+	// Introduces is the last protocol version whose clients do not know redirects. They move with a RENDEZVOUS that names the root.
+	Introduces = 4
+)
+
+// VisitBatch is the number of entries whose memory is loaded at once.
+const VisitBatch = 32
