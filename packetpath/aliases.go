@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/otherroots"
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/predict"
+	"github.com/rootd/rootd/packetpath/internal/repair"
 )
 
 // The internal packages define and document these.
@@ -17,6 +18,9 @@ type (
 	HandoffSink = handoff.HandoffSink
 	Steer       = handoff.Steer
 	Prediction  = predict.Prediction
+
+	FailoverReport = repair.FailoverReport
+	KnownPeer      = repair.KnownPeer
 
 	Question    = placement.Question
 	Answer      = placement.Answer

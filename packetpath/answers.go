@@ -81,7 +81,9 @@ func (w *worker) echo(s *session.Session, at *session.Path, p vl1.Packet, from s
 		return
 	}
 	w.NoteReopened(s)
-	w.noteEcho(s, at)
+	if at != nil && s.Settled() && w.TestsPaths() && w.IsClient(s) {
+		w.repairs.DoubtFamily(s, !at.IsIPv6()) // such a client sends one only after a reset or a RENDEZVOUS
+	}
 	s.Request.Store(p.ID())
 	payload := p.Payload()
 	payload = payload[:min(len(payload), maxEcho)]

@@ -33,7 +33,7 @@ func (w *worker) hello(p vl1.Packet, from session.Origin) {
 	s := w.Sessions.Get(id.Address)
 	prepared := s == nil
 	if prepared {
-		s = w.root.preparedFor(id.Address)
+		s = w.repairs.Prepared.Get(id.Address)
 	}
 	if s == nil || s.ID.Key != id.Key {
 		w.offload(p, from)
@@ -42,7 +42,7 @@ func (w *worker) hello(p vl1.Packet, from session.Origin) {
 	w.open(s, prepared, p, from)
 }
 
-// open verifies and decrypts a packet with the key of a session. prepared is true if the session comes from [Root.Reconnect].
+// open verifies and decrypts a packet with the key of a session. prepared is true if the session is one of a stranded device.
 func (w *worker) open(s *session.Session, prepared bool, p vl1.Packet, from session.Origin) {
 	if vl1.Dearmor(p, &s.Key) != nil {
 		w.Inc(BadMAC)
@@ -65,7 +65,7 @@ func (w *worker) authenticHello(s *session.Session, at *session.Path, p vl1.Pack
 		return
 	}
 	if at != nil {
-		w.noteHello(s, at)
+		w.repairs.NoteHello(s, at)
 	}
 	refusal, refused := w.refusesHello(s, at)
 	if refused && (at == nil || !w.handoffs.HasManager() || w.handoffs.Arrives(s, w.View.State(), at) == handoff.NotSent) {

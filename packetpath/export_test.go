@@ -1,6 +1,6 @@
 package packetpath
 
-import "github.com/rootd/rootd/packetpath/internal/reset"
+import "github.com/rootd/rootd/packetpath/internal/recovery"
 
 // SweepForFailedRoot does what follows the verdict that the other root has failed.
-func (r *Root) SweepForFailedRoot() { r.shared.Resets.AddSweep(reset.RootFailed) }
+func (r *Root) SweepForFailedRoot() { r.repairs.AddFailure(recovery.RootFailed, 0) }

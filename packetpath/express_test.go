@@ -138,11 +138,11 @@ func TestExpressForgets(t *testing.T) {
 		}},
 		{"its path expires", func(b *expressBench) {
 			b.peers[2].First.Heard.Store(b.w.Now - session.PathExpiry - 1)
-			b.w.visit(b.peers[2], &rttBook{})
+			newMaintenance(b.w).visit(b.peers[2])
 		}},
 		{"its session ends", func(b *expressBench) {
 			b.peers[2].Heard.Store(b.w.Now - sessionExpiry - 1)
-			b.w.visit(b.peers[2], &rttBook{})
+			newMaintenance(b.w).visit(b.peers[2])
 		}},
 		{"another member reports it", func(b *expressBench) {
 			c := b.w.root.NewReceiver()

@@ -50,7 +50,6 @@ func (m *Messenger) Probe(device vl1.Address) (sent bool) {
 	if s == nil || w.Fenced.Load() {
 		return false
 	}
-	s.Marks.Set(session.MarkKeepsStandby, true)
 	w.standbys.RegainPath(s)
 	if at := w.standbys.Path(device); at != nil {
 		w.EchoAsRelayed(s, at)

@@ -335,7 +335,7 @@ func (w *worker) dropOldPath(c *contact, at *session.Path) {
 	}
 	if to, ok := w.OwnEndpoint(at, at.Addr.Addr().Is6()); ok {
 		p := w.PacketFrom(c.hosted.Address, c.device.Address, vl1.VerbPushDirectPaths)
-		w.sealHosted(c, nil, at.Origin, vl1.AppendPushDirectPaths(p, core.RedirectPath(to)))
+		w.sealHosted(c, nil, at.Origin, core.RedirectTo(to).AppendTo(p))
 	}
 }
 

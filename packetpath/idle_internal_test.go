@@ -9,8 +9,8 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath/internal/core"
-	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -83,7 +83,7 @@ func (f *idleFleet) advance(d time.Duration) {
 
 // round lets five seconds pass, in which each device sends its pulse.
 func (f *idleFleet) round() {
-	const ticks = reset.KeepaliveEvery / 100
+	const ticks = timing.Tick / 100
 	for tick := range ticks {
 		for some := range slices.Chunk(f.pulses[len(f.pulses)*tick/ticks:len(f.pulses)*(tick+1)/ticks], core.BatchSize) {
 			for i, m := range some {

@@ -27,7 +27,7 @@ import (
 //	head     clock 8 | listen addresses, in the order of their index
 //	session  identity 71 | key | version 8 | planet 8 | heard 8 | observed 8 | probe 1 | unused 24 |
 //	         number of partners 1 | partners, 5 each | number of paths 1 | paths |
-//	         its last regular HELLO 8 | former members 4 | 1 if partners are lost 1
+//	         its last regular HELLO 8 | former members 4
 //	standby  a session whose only path is the one on which the standby reaches it
 //	path     endpoint | local endpoint | index of the listen address 2 | flags 1 | port in its HELLO 2 | round trip 4 |
 //	         heard 8 | proved 8 | kept 8 | echoed 8 | ID of that ECHO 8
@@ -127,21 +127,17 @@ func (e *exporter) session(s *session.Session) {
 	b = append(b, make([]byte, unusedHandoffBytes)...)
 	count := len(b)
 	b = append(b, 0)
-	if p := s.Partners.Load(); p != nil {
-		for i := range p.Slots {
-			if a := vl1.Address(p.Slots[i].Load() &^ session.PendingPartner); a != 0 {
-				b = a.Append(b)
-				b[count]++
-			}
-		}
+	for partner := range s.EachPartner {
+		b = partner.Append(b)
+		b[count]++
 	}
 	if sb != nil {
 		b = appendPath(append(b, 1), s, standbyPath)
 	} else {
 		b = appendPaths(b, s)
 	}
-	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.Reach.HelloMs())), s.Reach.Formers())
-	e.record(kind, append(b, byte(session.Index(s.Marks.Has(session.MarkLostPartners)))))
+	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(s.Recovery.HelloMs())), s.Recovery.Formers())
+	e.record(kind, b)
 }
 
 // hasInLog reports whether the log has a peer at this member, in any address family.
@@ -312,18 +308,15 @@ func (d *importer) session() *session.Session {
 	s.Marks.Set(session.MarkIsProbe, d.number(1) != 0)
 	d.take(unusedHandoffBytes)
 	for range d.number(1) {
-		s.PartnersOrNew().Add(vl1.Address(d.number(vl1.AddressLen)))
+		s.AddPartner(vl1.Address(d.number(vl1.AddressLen)))
 	}
 	for i := range d.number(1) {
 		d.path(s, i < session.MaxPaths)
 	}
 	s.ChooseIfUnset()
 	if len(d.rest) > 0 { // older versions end here
-		s.Reach.SetHelloMs(d.time())
-		s.Reach.SetFormers(uint32(d.number(4)))
-	}
-	if len(d.rest) > 0 { // or here
-		s.Marks.Set(session.MarkLostPartners, d.number(1) != 0)
+		s.Recovery.SetHelloMs(d.time())
+		s.Recovery.SetFormers(uint32(d.number(4)))
 	}
 	return s
 }

@@ -1,7 +1,7 @@
 package packetpath
 
 import (
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -27,7 +27,7 @@ func (w *worker) steerByLatency(s *session.Session, at *session.Path, helloID ui
 		s.Marks.Set(session.MarkSlowed, true)
 		s.Marks.Set(session.MarkCorrected, false)
 		if at.Confirmed.Load() && s.Settled() && w.TestsPaths() {
-			w.ReportSign(reset.MemberWithdrawn, s, at)
+			w.repairs.Offer(recovery.MemberWithdrawn, s, at)
 		}
 	case s.Marks.Has(session.MarkSlowed) && at.Confirmed.Load():
 		s.Marks.Set(session.MarkCorrected, true)

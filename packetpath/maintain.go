@@ -9,9 +9,9 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/handoff"
 	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/standby"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -24,13 +24,12 @@ const (
 // a timer. A member with few sessions rests: it leaves out the ticks in which nothing is due, up to the next whole second.
 type maintenance struct {
 	*worker
-	book     *rttBook
-	lookout  lookout
-	resets   *resetter
-	roams    *roamBook
-	hubUsers []vl1.Address // space for one tick
-	load     loadMeter
-	census   standby.Census // of the present round
+	lookout lookout
+	load    loadMeter
+	census  standby.Census // of the present round
+
+	clientSeenMs int64 // last visit of a client
+	drains       bool  // this member
 
 	shard                  int // to visit next
 	owedShards             int // of the ticks that were left out
@@ -45,20 +44,8 @@ type maintenance struct {
 	restTicks int             // that it leaves out
 }
 
-// rttBook holds the work in progress. The maintenance loop owns it.
-type rttBook struct {
-	checks checks
-
-	clientSeenMs int64 // last visit of a client
-	drains       bool  // this member
-}
-
 func newMaintenance(w *worker) *maintenance {
-	m := &maintenance{worker: w, book: &rttBook{}, lookout: lookout{silentTicks: map[table.MemberID]int{}}}
-	m.resets = newResetter(w, &m.book.checks)
-	m.roams = &roamBook{roams: map[roamKey]*roam{}, resets: m.resets}
-	m.hubUsers = make([]vl1.Address, 0, hubUsersPerTick)
-	return m
+	return &maintenance{worker: w, lookout: lookout{silentTicks: map[table.MemberID]int{}}}
 }
 
 // maintain runs the maintenance loop.
@@ -73,19 +60,6 @@ func (w *worker) maintain(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case r := <-w.root.roams:
-			m.wake()
-			w.beginRoam(m.roams, r)
-		case e := <-w.root.roamedPartners:
-			m.wake()
-			w.partnerRoamed(m.resets, e)
-		case q := <-w.root.requests:
-			m.wake()
-			w.handleRequest(&m.book.checks, q)
-		case <-w.Resets.Ready():
-			m.wake()
-			m.resets.drain()
-			m.resets.sendMessages()
 		case message := <-w.roots.Messages:
 			m.wake()
 			w.roots.HandleMessage(&m.lookout.roots, message)
@@ -111,23 +85,18 @@ func (m *maintenance) wake() {
 
 // endRest accounts for the ticks that were left out, and waits for the next one.
 func (m *maintenance) endRest(leftOut int) {
-	m.book.checks.skip(leftOut)
 	m.owedShards += leftOut * core.ShardsPerTick
 	m.tick, m.changed, m.restTicks = wait.NextTick(core.MaintainTick), nil, 0
 }
 
 func (m *maintenance) runTick() {
-	book, seen := m.book, m.View.State()
+	seen := m.View.State()
 	m.endRest(m.restTicks)
 	m.begin()
 	m.adjustPace(&m.load)
-	m.lookAround(&m.lookout, m.Now-book.clientSeenMs <= 2*core.VisitEvery)
-	m.runChecks(&book.checks)
-	m.advanceHubs()
-	m.resets.tick()
-	m.advanceRoams(m.roams)
+	m.lookAround(&m.lookout, m.Now-m.clientSeenMs <= 2*core.VisitEvery)
 	m.standbys.WatchMembers()
-	book.drains = placement.Drains(seen, m.Member)
+	m.drains = placement.Drains(seen, m.Member)
 	m.keepLane()
 	m.readmit()
 	m.visitShards(core.ShardsPerTick + m.owedShards)
@@ -150,12 +119,12 @@ func (m *maintenance) runTick() {
 	}
 }
 
-// rest leaves out the ticks before the next check, the next probe of another root, or the next whole second.
+// rest leaves out the ticks before the next probe of another root, or the next whole second.
 func (m *maintenance) rest(seen *fsm.State) {
 	nextTick := wait.UntilTick(core.MaintainTick)
 	rootsDue := time.Duration(m.lookout.roots.NextDue(m.Now)) * time.Millisecond
 	pause := min(wait.UntilTick(wait.Rest)-core.MaintainTick/2, rootsDue) - nextTick
-	if ticks := m.book.checks.emptyTicks(int((pause + core.MaintainTick - 1) / core.MaintainTick)); ticks > 0 {
+	if ticks := int((pause + core.MaintainTick - 1) / core.MaintainTick); ticks > 0 {
 		m.restMs, m.restTicks = m.Now, ticks
 		m.tick, m.changed = time.After(nextTick+time.Duration(ticks)*core.MaintainTick), m.View.Changed(seen)
 	}
@@ -165,10 +134,10 @@ func (m *maintenance) visitShards(n int) {
 	for range n {
 		m.standbys.KeepAllParkedOpen(m.shard) // first, because it may make sessions
 		m.Sessions.Each(m.shard, func(s *session.Session) {
-			m.resets.visit(s)
-			m.visit(s, m.book)
+			m.visit(s)
 			m.census.Count(s, m.Now)
 		})
+		m.repairs.ExpirePrepared(m.shard)
 		m.shard = (m.shard + 1) % session.Shards
 		if m.shard == 0 {
 			m.standbys.EndCensus(m.census)
@@ -181,49 +150,47 @@ func (m *maintenance) visitShards(n int) {
 
 // mayRest reports whether nothing depends on the single ticks. The express lane takes them as a sign of life.
 func (m *maintenance) mayRest() bool {
-	isResetting := len(m.roams.roams) > 0 || !m.resets.isIdle() || !m.root.hubs.isIdle()
 	missesMember := len(m.Around.Silent) > 0 || m.Now-m.overdueMs < wait.Rest.Milliseconds()
-	return m.standbys.PeersHere() <= core.RestingSessions && !isResetting && !missesMember && m.Lane == nil
+	return m.standbys.PeersHere() <= core.RestingSessions && !missesMember && m.Lane == nil
 }
 
 // visit does what is due for one session.
-func (w *worker) visit(s *session.Session, book *rttBook) {
+func (m *maintenance) visit(s *session.Session) {
 	route := s.Best.Load()
-	w.Add(PathsEvicted, s.Expire(w.Now))
-	w.dropClosed(s)
-	w.Rerouted(s, route)
-	if handoff.EndProbes(s, w.Now) || w.hasExpired(s) || !w.checkRecord(s) {
-		w.endSession(s)
+	m.Add(PathsEvicted, s.Expire(m.Now))
+	m.dropClosed(s)
+	m.Rerouted(s, route)
+	if handoff.EndProbes(s, m.Now) || m.hasExpired(s) || !m.checkRecord(s) {
+		m.endSession(s)
 		return
 	}
-	w.checkLane(s)
-	if w.IsUpstreamRoot(s.ID.Address) {
+	m.checkLane(s)
+	if m.IsUpstreamRoot(s.ID.Address) {
 		return // only one member speaks to it
 	}
-	if w.Refuses(s.ID.Address) {
-		if w.Guard.MayAskController(s.ID.Address) {
-			w.keepWarm(s) // it may be authorized at any time, and is reachable then
+	if m.Refuses(s.ID.Address) {
+		if m.Guard.MayAskController(s.ID.Address) {
+			m.keepWarm(s) // it may be authorized at any time, and is reachable then
 		}
 		return
 	}
-	if s.Route(w.Now) != nil && w.IsClient(s) {
-		book.clientSeenMs = w.Now
+	if s.Route(m.Now) != nil && m.IsClient(s) {
+		m.clientSeenMs = m.Now
 	}
-	w.recordIfOwn(s)
+	m.recordIfOwn(s)
 	s.ForgetCorrection()
-	book.checks.watchKeepalive(s, w.Now)
-	w.keepWarm(s)
-	w.reopenNAT(s)
-	w.standbys.KeepOpen(s)
-	w.standbys.Ask(s)
-	w.handoffs.RefreshRoundTrip(s)
-	w.updatePlanet(s)
-	if book.drains && s.Reach.Owed(w.Now) == 0 {
-		s.Considered.Set(w.Now) // a member that stops may not make another visit
+	m.keepWarm(s)
+	m.repairs.Visit(s)
+	m.standbys.KeepOpen(s)
+	m.standbys.Ask(s)
+	m.handoffs.RefreshRoundTrip(s)
+	m.updatePlanet(s)
+	if m.drains && !s.Recovery.IsAwaited() {
+		s.Considered.Set(m.Now) // a member that stops may not make another visit
 	}
-	w.handoffs.Consider(s)
-	if w.Now-w.standbys.MembersChangedMs < handoff.FollowMembersFor {
-		s.ConsiderSoon(w.Now)
+	m.handoffs.Consider(s)
+	if m.Now-m.standbys.MembersChangedMs < handoff.FollowMembersFor {
+		s.ConsiderSoon(m.Now)
 	}
 }
 
@@ -272,10 +239,10 @@ func (w *worker) keepWarm(s *session.Session) {
 // lostToOtherMember reports whether the log has kept a client at another member, which works, although this one has reported it too.
 // A new client may send HELLO to both. It keeps both paths, and would turn to this one whenever a keep-alive from here is the more recent.
 func (w *worker) lostToOtherMember(s *session.Session, at *session.Path) bool {
-	if w.Link == nil || !s.Settled() || s.Observed.Since(w.Now) <= core.SettleFor || s.RelaysHere(w.Now) {
+	if w.Link == nil || !s.Settled() || s.Observed.Since(w.Now) <= recovery.SettleFor || s.RelaysHere(w.Now) {
 		return false
 	}
-	member := w.MemberOf(s.ID.Address, !at.Addr.Addr().Is4())
+	member := w.MemberOf(s.ID.Address, at.IsIPv6())
 	return member != 0 && member != w.Member && w.Around.Hears(member)
 }
 
@@ -283,12 +250,12 @@ func (w *worker) warm(s *session.Session, at *session.Path) {
 	if s.Away(at.Addr.Addr(), w.Now) {
 		return // the peer would learn this path again
 	}
-	if at.Missed.Load() == 1 && w.mayDoubt(s, at) {
-		w.request(request{s: s, at: at})
+	if at.Missed.Load() == 1 && w.repairs.MayDoubt(s, at) {
+		w.repairs.Doubt(s, at)
 		return
 	}
 	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.
-	inDoubt := at.Missed.Add(1) > 1 || w.Link != nil && !w.AttachedHere(s, !at.Addr.Addr().Is4())
+	inDoubt := at.Missed.Add(1) > 1 || w.Link != nil && !w.AttachedHere(s, at.IsIPv6())
 	if inDoubt {
 		w.Inc(KeepWarmSent)
 		w.EchoAsRelayed(s, at)

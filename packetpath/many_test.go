@@ -179,10 +179,10 @@ func BenchmarkVisit(b *testing.B) {
 	const peers = 200_000
 	l := newBench(b)
 	crowd(l, peers)
-	w, book, shard := l.w, &rttBook{}, 0
+	w, shard := newMaintenance(l.w), 0
 	b.ReportAllocs()
 	for b.Loop() {
-		w.Sessions.Each(shard, func(s *session.Session) { w.visit(s, book) })
+		w.Sessions.Each(shard, func(s *session.Session) { w.visit(s) })
 		shard = (shard + 1) % session.Shards
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/(peers/session.Shards), "ns/visit")

@@ -183,7 +183,7 @@ func (m *Messenger) send(s *session.Session, to session.Origin, p vl1.Packet) bo
 // sendUnasked sends a packet that answers no request on this path. If the log does not have the device here, the packet counts as relayed,
 // so that the client does not return to the path: this member may have given the device up because it no longer receives.
 func (m *Messenger) sendUnasked(s *session.Session, at *session.Path, p vl1.Packet) bool {
-	if w := m.w; w.Link != nil && !w.AttachedHere(s, !at.Addr.Addr().Is4()) {
+	if w := m.w; w.Link != nil && !w.AttachedHere(s, at.IsIPv6()) {
 		p.SetHops(1)
 	}
 	return m.send(s, at.Origin, p)

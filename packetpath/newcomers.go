@@ -242,3 +242,15 @@ func (w *worker) refuseCollision(id vl1.Identity, key *vl1.Key, helloID uint64, 
 		w.SealWith(from, key, vl1.SuiteSalsa, p)
 	}
 }
+
+// activate turns a prepared session into a regular one, after a packet with a valid MAC. It returns nil if that fails.
+func (w *worker) activate(s *session.Session, from session.Origin) *session.Session {
+	if !w.repairs.Prepared.Remove(s) {
+		return w.Sessions.Get(s.ID.Address) // another worker was faster
+	}
+	s.KeepOnly(from)
+	if s = w.addSession(s, from, false); s == nil {
+		w.Inc(SessionsFull)
+	}
+	return s
+}

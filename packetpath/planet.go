@@ -103,7 +103,7 @@ func (w *worker) nudge(s *session.Session, at *session.Path, p *fsm.Planet) {
 	if s.Nudged.Since(w.Now) < pause {
 		return
 	}
-	where, ok := w.OwnEndpoint(at, !at.Addr.Addr().Is4() && !at.TCP)
+	where, ok := w.OwnEndpoint(at, at.IsIPv6() && !at.TCP)
 	if ok && w.Pacer.Take(pace.Planets, 1, w.Now) {
 		s.Nudged.Set(w.Now)
 		w.Rendezvous(s, at, w.Self.Address, where)

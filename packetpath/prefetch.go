@@ -81,24 +81,6 @@ func (w *worker) prefetch(batch []udp.Message) {
 	session.PrefetchBestPaths(a.sessions[:n], lines)
 }
 
-// prefetchChecks loads what up to batchSize checks need while the keepalives are regular.
-func (w *worker) prefetchChecks(due []check) {
-	a := &w.ahead
-	for i := range due {
-		s := due[i].s
-		a.sessions[i] = s
-		if s == nil {
-			continue
-		}
-		a.lines.Add(unsafe.Pointer(s))
-		a.lines.Add(unsafe.Pointer(&s.First.Heard))
-		a.lines.Add(unsafe.Pointer(&s.Marks))
-		a.lines.Add(unsafe.Pointer(&s.Partners))
-	}
-	a.lines.Fetch()
-	session.PrefetchBestPaths(a.sessions[:len(due)], &a.lines)
-}
-
 // prefetchRelay loads the limits that apply to the relay of a packet.
 func (w *worker) prefetchRelay(b []byte, m *udp.Message, lines *prefetch.Lines) {
 	r := w.root

@@ -8,8 +8,9 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/otherroots"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -185,9 +186,10 @@ func (r *Root) hasOwnPlanet(peer vl1.Address) bool {
 // introduce sends the sender and the receiver of a relayed packet the endpoint of the other, so that they find a direct path.
 func (w *worker) introduce(source vl1.Address, d *session.Session, from session.Origin) {
 	s := w.mayIntroduce(source, d.ID.Address, from)
-	if s == nil || s == d || w.meet(s, d.ID.Address, from) {
+	if s == nil || s == d {
 		return
 	}
+	w.repairs.Meet(s, d.ID.Address)
 	d.AddPartner(source)
 	met := w.introduceOn(s, d, session.Live(&s.V4, w.Now), session.Live(&d.V4, w.Now))
 	met = w.introduceOn(s, d, session.Live(&s.V6, w.Now), session.Live(&d.V6, w.Now)) || met
@@ -342,9 +344,9 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 	case core.KindDirectPaths:
 		w.directPathsFromMember(body)
 	case core.KindSigns:
-		w.signsFromMember(member, body)
+		w.repairs.TakeSigns(member, body)
 	case core.KindSignsReceipt:
-		w.SignsOut.Confirm(member, body)
+		w.repairs.TakeReceipt(member, body)
 	case core.KindPredict:
 		w.root.predictor.PredictionFromMember(w.Worker, body)
 	case core.KindRootDoubted, core.KindRootReached:
@@ -383,21 +385,21 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f session.PeerFami
 		w.standbys.Become(from, f, kind == core.KindStandbyAgain)
 	case core.KindStandbyReady, core.KindStandbyEnded:
 		w.standbys.Note(from, f.Peer, kind == core.KindStandbyReady)
-	case core.KindStandbyDismissed:
-		w.standbys.StandbyDismissed(f.Peer)
+
 	case core.KindPartnersWanted:
 		if s := w.Sessions.Get(f.Peer); s != nil {
 			w.SendPartners(from, s)
 			w.sendDirectPaths(from, s)
+			w.repairs.NoteLeft(s, f.V6)
 		}
 	case core.KindKnock:
-		w.takeSign(reset.Sign{Device: f.Peer, Reason: reset.PathBroken, IsIPv6: f.V6})
+		w.repairs.TakeSign(recovery.Sign{Device: f.Peer, Reason: recovery.PathBroken, IsIPv6: f.V6})
 	case core.KindCheck:
 		if s := w.Sessions.Get(f.Peer); s != nil {
-			w.request(request{s: s, v6: f.V6})
+			w.repairs.DoubtIfIdle(s, f.V6)
 		}
 	case core.KindRetest:
-		w.takeSign(reset.Sign{Device: f.Peer, Reason: reset.PassedOn})
+		w.repairs.TakeSign(recovery.Sign{Device: f.Peer, Reason: recovery.HubChanged, IsPassedOn: true})
 	}
 }
 
@@ -415,9 +417,10 @@ func (w *worker) handOver(to table.MemberID, peer vl1.Address, b []byte) bool {
 // that member gets through the NAT of the peer. The other member answers with the endpoint of its peer.
 func (w *worker) introduceAcross(source, dest vl1.Address, at table.MemberID, from session.Origin) {
 	s := w.mayIntroduce(source, dest, from)
-	if s == nil || w.meet(s, dest, from) {
+	if s == nil {
 		return
 	}
+	w.repairs.Meet(s, dest)
 	for _, p := range [2]*session.Path{session.Live(&s.V4, w.Now), session.Live(&s.V6, w.Now)} {
 		if p != nil && !p.TCP {
 			w.notifyIntroduce(at, core.IntroduceBack, dest, source, p.Addr)
@@ -444,8 +447,7 @@ func (w *worker) introducedByMember(from table.MemberID, b []byte) {
 		return
 	}
 	if b[0]&core.IntroduceRoamed != 0 {
-		w.queueRoamedPartner(roamedPartner{of: s, partner: about, where: where, member: from})
-		return
+		w.repairs.Report(recovery.PeerRoamed, to)
 	}
 	p := session.Live(s.BestFor(where.Addr()), w.Now)
 	if p == nil || p.TCP {
@@ -455,8 +457,6 @@ func (w *worker) introducedByMember(from table.MemberID, b []byte) {
 	s.AddPartner(about)
 	if b[0]&core.IntroduceBack != 0 {
 		w.notifyIntroduce(from, 0, about, to, p.Addr)
-	} else {
-		s.PartnersOrNew().Introduced(about)
 	}
 }
 
@@ -472,4 +472,59 @@ func (w *worker) loopBack(b []byte, hopByte int, from session.Origin) {
 	b[hopByte]++
 	vl1.Packet(b).Source().Put(b[8:])
 	w.Post(from, b)
+}
+
+const (
+	senderIdle     = 2_000 // ms without a relay after which an endpoint counts as new
+	askSenderEvery = 200   // ms between two requests to endpoints of one peer
+)
+
+// checkSender finds a peer that roams by its relayed packets, which may come seconds before its next packet to the root. They prove
+// nothing, because the root cannot check their MAC. So the endpoint only gets a request that is not larger, and the answer adds the path.
+// The request is a WHOIS: after an ECHO, the client would drop the ECHO that confirms the path.
+func (w *worker) checkSender(p vl1.Packet, from session.Origin) {
+	r := w.root
+	relayed := r.sources.Bucket(from.Addr)
+	if relayed.IdleFor(w.Now) < senderIdle || from.TCP {
+		return
+	}
+	relayed.Touch(w.Now)
+	s := w.Sessions.Get(p.Source())
+	if s == nil {
+		return
+	}
+	at := s.BestFor(from.Addr.Addr()).Load()
+	if at == nil || at.Addr == from.Addr || !w.Pairs.Due(s.ID.Address, s.ID.Address, w.Now, askSenderEvery) {
+		return
+	}
+	if known := s.Find(from); known != nil && known.Confirmed.Load() {
+		return
+	}
+	w.Budget = len(p)
+	if w.Answer(from, s, vl1.AppendWhois(w.Packet(s.ID.Address, vl1.VerbWhois), w.Self.Address)) {
+		w.Inc(Challenges)
+	}
+}
+
+// watchRelay has a path tested on which a packet is about to be relayed, if the client has been silent there for longer than a keepalive.
+func (w *worker) watchRelay(s *session.Session, at *session.Path) {
+	if w.Now-at.Heard.Load() > timing.KeepaliveOverdue {
+		w.repairs.Doubt(s, at)
+	}
+}
+
+// partnersFromMember handles a [core.KindPartners].
+func (w *worker) partnersFromMember(b []byte) {
+	if len(b) < 2*vl1.AddressLen || len(b)%vl1.AddressLen != 0 {
+		return
+	}
+	s := w.standbys.SessionOrParked(vl1.AddressFrom(b))
+	if s == nil {
+		return
+	}
+	for b = b[vl1.AddressLen:]; len(b) > 0; b = b[vl1.AddressLen:] {
+		if partner := vl1.AddressFrom(b); !partner.Reserved() { // feature level 7 adds a reserved address
+			s.AddPartner(partner)
+		}
+	}
 }

@@ -85,7 +85,7 @@ func (c *Retirement) visit(s *session.Session, all []netip.AddrPort, present int
 		key := session.PeerFamily{s.ID.Address, v6}
 		old, from := c.retiredPath(s, v6, all, present)
 		r := c.leaving[key]
-		if old == nil || !w.AttachedHere(s, v6) {
+		if old == nil || !w.AttachedHere(s, v6) || s.Leaves(old, w.Now) {
 			if r != nil {
 				r.from = netip.AddrPort{} // the entry stays for a while, because it counts the pushes
 			}
@@ -193,7 +193,7 @@ func (c *Retirement) invite(s *session.Session, r *retiree, old *session.Path, t
 // push sends one of several redirects on a path. After the last one, this member forgets the paths to the retired endpoint.
 func (c *Retirement) push(s *session.Session, r *retiree, old, on *session.Path, to netip.AddrPort, pushes int) {
 	w := c.w
-	w.SendRedirect(on.Origin, s, core.RedirectPath(to))
+	w.SendRedirect(on.Origin, s, core.RedirectTo(to))
 	r.pushes++
 	if r.pushes < pushes {
 		return

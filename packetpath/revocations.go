@@ -23,7 +23,7 @@ func (m *Messenger) AskForReceipt(controller, device vl1.Address, asked *Network
 func (r *Root) FollowsHello(q *NetworkRequest) bool {
 	const within = 7000 // ms; a client looks at its networks every five seconds
 	s := r.shared.Sessions.Get(q.Device.Address)
-	return s != nil && r.shared.Clock()-s.Reach.HelloMs() < within
+	return s != nil && r.shared.Clock()-s.Recovery.HelloMs() < within
 }
 
 func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *NetworkRequest, verb vl1.Verb, payload []byte) bool {

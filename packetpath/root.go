@@ -18,8 +18,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/multicast"
 	"github.com/rootd/rootd/packetpath/internal/otherroots"
 	"github.com/rootd/rootd/packetpath/internal/predict"
-	"github.com/rootd/rootd/packetpath/internal/reset"
-	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/repair"
 	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -73,6 +72,7 @@ type Root struct {
 	standbys  *standby.Standbys
 	roots     *otherroots.Roots
 	groups    *multicast.Groups
+	repairs   *repair.Repairs
 	predictor *predict.Predictor // nil: off
 
 	sockets *Sockets
@@ -90,17 +90,10 @@ type Root struct {
 	upstream    atomic.Pointer[Upstream] // nil: off
 	watches     atomic.Pointer[[]*watch] // nil: none
 
-	roams          chan roam          // to the maintenance loop
-	roamedPartners chan roamedPartner // to the maintenance loop
-	requests       chan request       // to the maintenance loop
-	hubs           hubs
-	history        reset.History
-
 	start     <-chan struct{}     // see [Options.Start]
 	answer    func([]byte) []byte // see [Root.SetAnswers]
 	questions chan question
 
-	prepared  atomic.Pointer[session.Table] // sessions of peers that [Root.Reconnect] contacts; nil: it does not run
 	queues    queues
 	access    access
 	newPeers  *limiter.PrefixLimiter
@@ -136,8 +129,9 @@ func New(o Options) *Root {
 	})
 	r.handoffs = handoff.New(r.shared, handoff.Options{Log: o.Handoffs, SteerForTests: o.Steer, RoundTrips: o.RoundTrips})
 	r.standbys = standby.New(r.shared)
+	r.repairs = repair.New(r.shared)
+	r.shared.Repairer = r.repairs
 	r.groups = multicast.New(r.shared, o.Groups)
-	r.roams, r.roamedPartners, r.requests = make(chan roam, roamQueue), make(chan roamedPartner, roamQueue), make(chan request, roamQueue)
 	for _, m := range o.Moons {
 		r.moons[m.ID] = m
 	}
@@ -244,6 +238,10 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 		w := r.newWorker(0)
 		wg.Go(func() { r.predictor.Run(ctx, w.Worker) })
 	}
+	repairs := r.newWorker(0)
+	loop := repair.NewLoop(repairs.repairs, repairs.roots)
+	wg.Go(func() { loop.Run(ctx) })
+
 	maintenance := r.newWorker(0)
 	wg.Go(func() { maintenance.maintain(ctx) })
 	if r.questions != nil {

@@ -232,9 +232,6 @@ func (r *Root) LimitHits() []LimitHit { return r.shared.LimitHits.Recent(r.share
 // has concerned many devices for some time.
 func (r *Root) SlowToFailOver() (slow, all int) { return r.standbys.SlowToFailOver() }
 
-// TakesOver reports whether this member resets clients when another root fails.
-func (r *Root) TakesOver() bool { return r.shared.TakesOver() }
-
 // Subscriptions returns those of a network that this member keeps. It keeps none for ARP of an address that the network has assigned to
 // the device. Any goroutine may call it.
 func (r *Root) Subscriptions(network uint64, isWanted func(*Subscription) bool) []Subscription {

@@ -9,7 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/otherroots"
 	"github.com/rootd/rootd/packetpath/internal/placement"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 )
 
 const (
@@ -57,14 +57,17 @@ type lookout struct {
 	next        core.Surroundings
 }
 
-// lookAround publishes the surroundings, and asks for the sweeps that their changes need.
+// lookAround publishes the surroundings, and reports what has failed or is back.
 func (w *worker) lookAround(l *lookout, hasClients bool) {
 	next := &l.next
-	if due := w.roots.Probe(&l.roots, hasClients); due != otherroots.NoSweep {
-		w.Resets.AddSweep(sweepReasons[due])
+	switch w.roots.Probe(&l.roots, hasClients) {
+	case recovery.OldClients:
+		w.repairs.AddFailure(recovery.RootMemberFailed, 0)
+	case recovery.Unattached:
+		w.repairs.AddFailure(recovery.RootFailed, 0)
 	}
 	*next = core.Surroundings{Silent: next.Silent[:0], Lost: next.Lost[:0]}
-	next.Via, next.ViaRoot, next.ViaKeepsOpen = l.roots.Via(w.Around.Via)
+	next.Via, next.ViaRoot = l.roots.Via(w.Around.Via)
 	inMinority := w.listenToMembers(l)
 	next.IsWithdrawn = (inMinority && !next.HasOtherRoot()) || l.roots.IsAccused(w.Now)
 	next.WithdrawnMs = w.Around.WithdrawnMs
@@ -74,7 +77,7 @@ func (w *worker) lookAround(l *lookout, hasClients bool) {
 	next.Rescues = !next.IsWithdrawn && canRescue(w.View.State(), next)
 	relaysAgain := w.Around.IsWithdrawn && !next.IsWithdrawn
 	if w.hasReturned(l) || relaysAgain {
-		w.Resets.AddSweep(reset.MemberBack)
+		w.repairs.AddFailure(recovery.MemberBack, 0)
 	}
 
 	if !next.Equal(w.Around) {
@@ -145,13 +148,6 @@ func (w *worker) listenToMembers(l *lookout) (inMinority bool) {
 		}
 	}
 	return 2*apart >= up
-}
-
-// isOutnumbered reports whether this member is withdrawn, and the members that it does not hear are more than half of those that are up.
-// If they live, they take its clients.
-func (w *worker) isOutnumbered() bool {
-	up := 1 + placement.OthersUp(w.View.State(), w.Member)
-	return w.Around.IsWithdrawn && 2*len(w.Around.Silent) > up
 }
 
 // mayBeCutOff reports whether the other root has fallen silent together with all other members. The verdict on that root takes a moment

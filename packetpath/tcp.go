@@ -6,7 +6,6 @@ import (
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
-	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -66,22 +65,10 @@ func (w *worker) helloOverTCP(a vl1.Address, from session.Origin) {
 	w.SendHello(from, s)
 }
 
-// noticeConnection checks a path that was just confirmed. A client that begins to use TCP has lost its direct paths, and the other roots
-// must learn another endpoint with each new connection, and when UDP is back. A reset does both. before is the path that relays used until
-// now, or nil. Its partners were reset a minute ago, when its UDP fell silent.
-func (w *worker) noticeConnection(s *session.Session, at, before *session.Path) {
-	w.noteRelayOfOtherRoot(s, at, before)
-	usedTCP := before != nil && before.TCP
-	if !at.TCP && !usedTCP || !w.TestsPaths() || !w.IsClient(s) {
-		return
-	}
-	w.ReportSign(reset.TCPChanged, s, at)
-}
-
 // noteRelayOfOtherRoot remembers the direct paths of a client whose packets have begun to come from the TCP relay of another root. The one
 // that relays used may lead to a socket that the client has lost in a restart.
 func (w *worker) noteRelayOfOtherRoot(s *session.Session, at, before *session.Path) {
-	if before == nil || before.TCP || !w.IsAtOtherRoot(at) || w.IsAtOtherRoot(before) {
+	if before == nil || before.TCP || !w.FromRoot(at.Origin) || w.FromRoot(before.Origin) {
 		return
 	}
 	var direct []session.Origin
@@ -133,7 +120,7 @@ func (w *worker) directPathsFromMember(b []byte) {
 // receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
 // drop the ECHO that confirms the path.
 func (w *worker) askPastRelay(s *session.Session, silent *session.Path) {
-	if !w.IsAtOtherRoot(silent) {
+	if !w.FromRoot(silent.Origin) {
 		return
 	}
 	for _, direct := range s.PathsBeforeRelay() {

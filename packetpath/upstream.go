@@ -174,7 +174,7 @@ func (x Wire) Identity(a vl1.Address) (vl1.Identity, bool) { return x.w.identity
 // do so.
 func (x Wire) UsesRoot(a vl1.Address) bool {
 	r := x.w.root
-	if r.hasOwnPlanet(a) || r.preparedFor(a) != nil || x.w.PlanetRoot(a) != nil {
+	if r.hasOwnPlanet(a) || r.repairs.Prepared.Get(a) != nil || x.w.PlanetRoot(a) != nil {
 		return true
 	}
 	if s := x.w.Sessions.Get(a); s != nil {

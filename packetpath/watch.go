@@ -84,7 +84,7 @@ func (m *Messenger) Doubt(device vl1.Address) {
 	m.w.begin()
 	if s := m.w.Sessions.Get(device); s != nil {
 		if at := s.Route(m.w.Now); at != nil {
-			m.w.requestDoubt(s, at)
+			m.w.repairs.Doubt(s, at)
 		}
 	}
 }

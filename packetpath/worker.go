@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/handoff"
 	"github.com/rootd/rootd/packetpath/internal/multicast"
 	"github.com/rootd/rootd/packetpath/internal/otherroots"
+	"github.com/rootd/rootd/packetpath/internal/repair"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/transport/udp"
@@ -29,6 +30,7 @@ type worker struct {
 	root     *Root
 	handoffs *handoff.Worker
 	standbys *standby.Worker
+	repairs  *repair.Worker
 	roots    otherroots.Worker
 	groups   multicast.Worker
 
@@ -45,8 +47,9 @@ type worker struct {
 func (r *Root) newWorker(group int) *worker {
 	base := r.shared.NewWorker(group)
 	standbys := r.standbys.NewWorker(base)
+	handoffs := r.handoffs.NewWorker(standbys)
 	return &worker{
-		Worker: base, root: r, standbys: standbys, handoffs: r.handoffs.NewWorker(standbys),
+		Worker: base, root: r, standbys: standbys, handoffs: handoffs, repairs: r.repairs.NewWorker(handoffs, standbys),
 		roots:  otherroots.Worker{Worker: base, Roots: r.roots},
 		groups: multicast.Worker{Worker: base, Groups: r.groups},
 		plain:  make([]byte, vl1.MaxPacket),
@@ -222,7 +225,7 @@ func (w *worker) toRoot(p vl1.Packet, from session.Origin) {
 			}
 			return
 		}
-		if s = w.root.preparedFor(p.Source()); s == nil {
+		if s = w.repairs.Prepared.Get(p.Source()); s == nil {
 			w.offload(p, from)
 			return
 		}
@@ -297,8 +300,12 @@ func (w *worker) followNewPath(s *session.Session, at *session.Path, verb vl1.Ve
 // heard records a direct packet. It lifts the limit on replies if the path is confirmed.
 func (w *worker) heard(s *session.Session, from session.Origin, id uint64) *session.Path {
 	route := s.Best.Load()
+	wasSilent := route != nil && route.Unanswered()
 	at, evicted := s.HeardFrom(from, id, w.Now)
 	w.Rerouted(s, route)
+	if wasSilent {
+		w.repairs.Remind(s)
+	}
 	if evicted {
 		w.Inc(PathsEvicted)
 	}
@@ -379,8 +386,9 @@ func (w *worker) ok(s *session.Session, at *session.Path, p vl1.Packet, from ses
 		}
 		w.Inc(PathsConfirmed)
 		w.NoteChange(s)
-		w.noticeRoam(s, at, before)
-		w.noticeConnection(s, at, before)
+		w.noteRelayOfOtherRoot(s, at, before)
+		w.repairs.NoteNewPath(s, at, before)
+		w.repairs.NoteAnswer(s)
 		w.Budget = core.Unlimited
 		w.handoffs.SteerLater(s, at, true)
 		w.lateWorlds(s, at)
@@ -389,6 +397,7 @@ func (w *worker) ok(s *session.Session, at *session.Path, p vl1.Packet, from ses
 	}
 	if rtt != 0 {
 		w.handoffs.Proved(s, at)
+		w.repairs.NoteAnswer(s)
 	}
 	if news && at.Confirmed.Load() {
 		w.handoffs.SteerLater(s, at, true)

@@ -2,7 +2,6 @@ package core
 
 import (
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/vl1"
@@ -11,13 +10,8 @@ import (
 // SendPartners sends the partners of a peer, oldest first, to a member that serves it next.
 func (w *Worker) SendPartners(to table.MemberID, s *session.Session) {
 	b := s.ID.Address.Append(w.longMessage[:0])
-	if s.Marks.Has(session.MarkLostPartners) && w.View.State().Feature() >= reasonsLevel {
-		b = session.LostPartners.Append(b)
-	}
-	if p := s.Partners.Load(); p != nil {
-		for partner := range p.All {
-			b = partner.Append(b)
-		}
+	for partner := range s.EachPartner {
+		b = partner.Append(b)
 	}
 	if len(b) > vl1.AddressLen {
 		w.Notify(to, KindPartners, b)
@@ -35,7 +29,7 @@ type LinkSender interface {
 
 // Messages between members. Addresses have 5 bytes, and endpoints have 7 or 19, encoded as in VL1. A family is one byte, 4 or 6.
 //
-//	introduce  flags 1 (1: introduce back, 2: about has roamed) | to 5 | about 5 | endpoint of about
+//	introduce  flags 1 (1: introduce back, 2, from feature level 7: about has roamed) | to 5 | about 5 | endpoint of about
 //	like       peer 5 | groups, each network 8, MAC 6, ADI 4
 //	gather     asker 5 | packet ID of its request 8 | group 18 | limit 2
 //	gathered   asker 5 | packet ID 8 | group 18 | total 4 | members, 5 each
@@ -50,8 +44,6 @@ type LinkSender interface {
 //	main       peer 5 | endpoint where the member that sent the peer used to reach it | ms since its regular HELLO 4, from feature level 6 on
 //	standby ready, standby ended
 //	           peer 5 | family: this member reaches your peer as its standby, or no longer does; from feature level 7 on
-//	standby dismissed
-//	           peer 5 | family: my peer needs no standby; from feature level 7 on
 //	bundle     several of these messages, see package bundle; from feature level 7 on
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
@@ -61,7 +53,7 @@ type LinkSender interface {
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
 //	retest     peer 5 | family: your peer may have a dead path; below feature level 7
-//	signs      see [reset.Outbox]: these take the place of knock and retest
+//	signs      see [recovery.Outbox]: these take the place of knock and retest
 //	receipt    the answer
 //	predict    see [nat.Message]
 //	doubted    addresses of another root that miss the probes of this member (otherroots_witnesses.go)
@@ -100,7 +92,7 @@ const (
 	KindDirectPaths    byte = 29
 	KindSample         byte = 30
 
-	KindStandbyDismissed byte = 31
+	// Feature level 7 also sends 31, which asks a standby to end. It may go on.
 )
 
 // Flags of kindIntroduce.
@@ -117,47 +109,4 @@ func (w *Worker) Notify(member table.MemberID, kind byte, body []byte) {
 
 func (w *Worker) NotifyAbout(member table.MemberID, kind byte, f session.PeerFamily) {
 	w.Notify(member, kind, f.AppendTo(w.Message[:0]))
-}
-
-// ResetTarget is a device in the queue of resets.
-type ResetTarget struct {
-	S  *session.Session
-	At *session.Path // the path that the sign names; nil: the one that relays use
-}
-
-// ReportSign reports a sign that a device may need a reset. at may be nil. Any worker may call it.
-func (r *Shared) ReportSign(why reset.Reason, s *session.Session, at *session.Path) {
-	r.Resets.Add(&s.Reach, ResetTarget{s, at}, why)
-}
-
-// ReportOwed has all that is owed to a device decided again.
-func (r *Shared) ReportOwed(s *session.Session, now int64) {
-	for why := range s.Reach.Owed(now).Each {
-		r.ReportSign(why, s, nil)
-	}
-}
-
-// reasonsLevel is the first feature level whose members tell each other the reason for a reset, and confirm such messages.
-const reasonsLevel = 7
-
-// ReportToMember reports a sign to the member that serves a device.
-func (w *Worker) ReportToMember(why reset.Reason, device vl1.Address) {
-	s := w.Sessions.Get(device)
-	if member, ok := w.Elsewhere(device, s); ok {
-		w.SendSign(member, reset.Sign{Device: device, Reason: why})
-	} else if s != nil {
-		w.ReportSign(why, s, nil)
-	}
-}
-
-func (w *Worker) SendSign(to table.MemberID, sign reset.Sign) {
-	switch {
-	case w.View.State().Feature() >= reasonsLevel:
-		w.SignsOut.Add(to, sign)
-		w.Resets.Wake()
-	case sign.Reason == reset.PathBroken:
-		w.NotifyAbout(to, KindKnock, session.PeerFamily{sign.Device, sign.IsIPv6})
-	default:
-		w.NotifyAbout(to, KindRetest, session.PeerFamily{Peer: sign.Device})
-	}
 }

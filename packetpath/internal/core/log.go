@@ -117,19 +117,3 @@ func (w *Worker) seenMillis(lastSeen uint32) int64 {
 func (w *Worker) IsClient(s *session.Session) bool {
 	return !s.IsProbe() && !w.IsRoot(s.ID) && !w.IsUpstreamRoot(s.ID.Address) && !w.Refuses(s.ID.Address)
 }
-
-// IsAtOtherRoot reports whether a path leads to an IP address of another root of the planet.
-func (w *Worker) IsAtOtherRoot(at *session.Path) bool {
-	planet := w.View.State().Planet
-	if planet == nil {
-		return false
-	}
-	sameIP := func(e netip.AddrPort) bool { return e.Addr() == at.Addr.Addr() }
-	for i := range planet.World.Roots {
-		root := &planet.World.Roots[i]
-		if root.Identity.Address != w.Self.Address && slices.ContainsFunc(root.Endpoints, sameIP) {
-			return true
-		}
-	}
-	return false
-}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"iter"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
@@ -40,27 +41,32 @@ func (r *Shared) IsClosedFor(at *session.Path) bool {
 	if !ok || at.TCP {
 		return false
 	}
-	endpoint, ok := state.PublishedPort(self, !at.Addr.Addr().Is4(), r.ArrivedBy(at))
+	endpoint, ok := state.PublishedPort(self, at.IsIPv6(), r.ArrivedBy(at))
 	return ok && !placement.Answers(state, self, endpoint)
 }
 
 // PortFor returns the first listen address from which this member can reach an endpoint in the log.
 func (r *Shared) PortFor(to netip.AddrPort) (int32, bool) {
-	for port := range r.PortsFor(to) {
-		return port, true
-	}
-	return 0, false
+	i := slices.IndexFunc(r.Listeners, func(l Listener) bool { return l.reaches(to) })
+	return int32(max(0, i)), i >= 0
 }
 
-// PortsFor returns all such listen addresses. The NAT of a client admits packets only from the one that the client sends to.
-func (r *Shared) PortsFor(to netip.AddrPort) iter.Seq[int32] {
-	return func(yield func(int32) bool) {
-		for i, l := range r.Listeners {
-			if to.IsValid() && l.Addr.Addr().Is4() == to.Addr().Is4() && !yield(int32(i)) {
-				return
+// OriginsFor yields the ways to some endpoints from all such addresses. The NAT of a client admits packets only from the one that the
+// client sends to.
+func (r *Shared) OriginsFor(endpoints []netip.AddrPort) iter.Seq[session.Origin] {
+	return func(yield func(session.Origin) bool) {
+		for _, to := range endpoints {
+			for i, l := range r.Listeners {
+				if l.reaches(to) && !yield(session.Origin{Addr: to, Port: int32(i)}) {
+					return
+				}
 			}
 		}
 	}
+}
+
+func (l Listener) reaches(to netip.AddrPort) bool {
+	return to.IsValid() && l.Addr.Addr().Is4() == to.Addr().Is4()
 }
 
 // Listener is one listen address, with a socket for each group of workers.

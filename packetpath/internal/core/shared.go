@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/placement"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/udp"
@@ -33,8 +33,7 @@ type Shared struct {
 	Pairs     *limiter.PairTable // when two peers were last introduced
 	LimitHits limiter.LimitHits
 	Pacer     pace.Pacer
-	Resets    *reset.Queue[ResetTarget]
-	SignsOut  *reset.Outbox
+	Repairer  Repairer // set it before the workers start
 
 	changed atomic.Pointer[changedSessions] // nil: no process is about to take over
 
@@ -43,6 +42,16 @@ type Shared struct {
 
 	counting    sync.Mutex // guards allCounters: the slice, not its elements
 	allCounters []*stats.Counters
+}
+
+// Repairer takes devices that need help. Any goroutine may call it.
+type Repairer interface {
+	// Offer has a device reset on a path that it may not know.
+	Offer(why recovery.Reason, s *session.Session, at *session.Path)
+	// Report has a device reset by the member that serves it.
+	Report(why recovery.Reason, device vl1.Address)
+	// Remind has a device reset, or passed on, if it is owed a reset.
+	Remind(s *session.Session)
 }
 
 // Options are the parts of [Shared] that its owner provides.
@@ -73,7 +82,6 @@ func NewShared(o Options) *Shared {
 	now := time.Now()
 	r := &Shared{
 		Options: o, Sessions: session.NewTable(o.Limits.MaxSessions), Pairs: limiter.NewPairTable(pairSlots),
-		Resets: reset.NewQueue[ResetTarget](), SignsOut: reset.NewOutbox(),
 		Started: now, StartedMS: now.UnixMilli(),
 	}
 	r.Published.Store(&Surroundings{})

@@ -14,7 +14,6 @@ const (
 	reopenedIn   = 3_000   // ms within which an ECHO counts as the answer
 	ReopenFor    = 120_000 // ms of silence after which the client counts as offline
 	FailureInLog = 10_000  // ms after which the log shows that a member or its endpoint has failed
-	SettleFor    = 5_000   // ms until the log shows a peer that has arrived
 )
 
 // The maintenance loop.

@@ -11,7 +11,6 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/nat"
-	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/udp"
@@ -82,11 +81,8 @@ func (w *Worker) RemoveSession(s *session.Session) {
 func (w *Worker) NewSession(id vl1.Identity, key vl1.Key) *session.Session {
 	s := &session.Session{ID: id, Key: key}
 	var rec table.Record
-	if state := w.View.State(); state.PeerKeyless(id.Address, &rec) {
+	if w.View.State().PeerKeyless(id.Address, &rec) {
 		s.TakeVersion(&rec)
-		at, _ := placement.AttachedAnywhere(state, &rec)
-		wasServed := rec.V4.IsValid() || rec.V6.IsValid()
-		s.Marks.Set(session.MarkLostPartners, wasServed && (at == 0 || at == w.Member)) // another member would send them
 	}
 	return s
 }

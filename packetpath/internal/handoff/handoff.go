@@ -19,10 +19,10 @@ import (
 	"github.com/rootd/rootd/geo/steer"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
-	"github.com/rootd/rootd/packetpath/internal/reset"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/standby"
 	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -232,10 +232,10 @@ func (w *Worker) SentTo(member table.MemberID, f session.PeerFamily) bool {
 	if o := l.Origin.Load(); o != nil {
 		var space [32]byte
 		b := vl1.AppendEndpoint(s.ID.Address.Append(space[:0]), o.Addr)
-		w.Notify(member, core.KindMain, binary.BigEndian.AppendUint32(b, uint32(min(w.Now-s.Reach.HelloMs(), math.MaxUint32))))
+		w.Notify(member, core.KindMain, binary.BigEndian.AppendUint32(b, uint32(min(w.Now-s.Recovery.HelloMs(), math.MaxUint32))))
 	}
 	w.SendPartners(member, s)
-	w.ReportOwed(s, w.Now)
+	w.Repairer.Remind(s)
 	return true
 }
 
@@ -251,14 +251,14 @@ func (w *Worker) MainPath(b []byte) {
 	}
 	w.FindMain(s, ep)
 	if age := b[vl1.AddressLen+size:]; len(age) >= 4 {
-		s.Reach.SetHelloMs(w.Now - int64(binary.BigEndian.Uint32(age)))
+		s.Recovery.SetHelloMs(w.Now - int64(binary.BigEndian.Uint32(age)))
 	}
 }
 
 // hasMoved reports whether a client that uses only one member has arrived at the target of its handoff, and has had the time to leave this
 // member.
 func hasMoved(s *session.Session, l *session.Leaving, now int64) bool {
-	return s.Settled() && l.Arrived.Load() && s.Reach.SinceCalled(now) >= reset.CallTakes
+	return s.Settled() && l.Arrived.Load() && s.Recovery.SinceCalled(now) >= timing.CallTakes
 }
 
 // ComesBack reports whether a packet shows that a peer which is away needs this member again, and ends the silence if so. A client that has
@@ -297,9 +297,9 @@ func (w *Worker) redirectAgain(s *session.Session, at *session.Path) {
 	if !isOverdue || first == nil || first.Addr.Addr() != at.Addr.Addr() { // only that address has answered
 		return
 	}
-	if to, ok := placement.EndpointFor(w.View.State(), table.MemberID(l.To.Load()), !at.Addr.Addr().Is4(), w.ArrivedBy(at)); ok {
+	if to, ok := placement.EndpointFor(w.View.State(), table.MemberID(l.To.Load()), at.IsIPv6(), w.ArrivedBy(at)); ok {
 		s.Marks.Set(session.MarkSentTwice, true)
-		w.SealWith(at.Origin, &s.Key, w.SuiteFor(s), w.RedirectPacket(s, core.RedirectPath(to))) // seal sends nothing to a peer that is away
+		w.SendRedirect(at.Origin, s, core.RedirectTo(to))
 	}
 }
 
@@ -340,7 +340,7 @@ func (w *Worker) portFits(state *fsm.State, at *session.Path, to table.MemberID)
 	if at == nil || !ok || self.Draining() {
 		return true
 	}
-	v6, port := !at.Addr.Addr().Is4(), w.ArrivedBy(at)
+	v6, port := at.IsIPv6(), w.ArrivedBy(at)
 	if first, ok := state.PublishedEndpoint(self, v6); !ok || first.Port() == port {
 		return true
 	}
@@ -394,5 +394,5 @@ func (w *Worker) compareShadow(d, shadow steer.Decision) {
 // other member on its direct path, so none could reach it if that root failed after UDP has come back.
 func (w *Worker) keepsForRelay(s *session.Session, v6 bool) bool {
 	at := s.Family(v6).Load()
-	return len(s.PathsBeforeRelay()) > 0 && at != nil && w.IsAtOtherRoot(at)
+	return len(s.PathsBeforeRelay()) > 0 && at != nil && w.FromRoot(at.Origin)
 }

@@ -86,7 +86,6 @@ type move struct {
 	next       int64 // ms, of the next self-redirect
 	asked      int64 // ms, of the last proposal
 	nops       int
-	wasReset   bool // after it was taken back
 }
 
 func (m *move) leaving() *session.Leaving { return &m.s.Leaving[session.Index(m.v6)] }
@@ -303,7 +302,7 @@ func (c *Manager) consider(state *fsm.State, s *session.Session) (here bool) {
 // wasJustTakenFrom reports whether a knock has brought the peer here from a member a moment ago. The log may not show yet that the other
 // member has failed, and a handoff to it would leave the peer without a path.
 func wasJustTakenFrom(s *session.Session, member table.MemberID, now int64) bool {
-	return s.Reach.HasFormer(member) && s.Reach.SinceCalled(now) < core.FailureInLog
+	return s.Recovery.HasFormer(member) && s.Recovery.SinceCalled(now) < core.FailureInLog
 }
 
 // busy reports whether there is a step for the peer that may not be in the log yet.

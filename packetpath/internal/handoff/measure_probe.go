@@ -154,7 +154,7 @@ func (w *Worker) takeSample(s *session.Session, peer *probedPeer, echoID uint64,
 	w.Inc(stats.RTTSamples)
 	w.Inc(stats.ProbesDone)
 	w.logRoundTrip(from.Addr.Addr(), &sofar)
-	about := session.PeerFamily{s.ID.Address, !from.Addr.Addr().Is4()}
+	about := session.PeerFamily{s.ID.Address, from.IsIPv6()}
 	switch m, ok := w.View.State().Member(asker); {
 	case ok && m.Feature >= placement.MeasuringLevel:
 		w.Notify(asker, core.KindSample, binary.BigEndian.AppendUint16(about.AppendTo(w.Message[:0]), uint16(ms)))

@@ -57,11 +57,14 @@ func (w *Worker) Place(s *session.Session, at *session.Path, due bool) {
 		w.Observe(s, at)
 		return
 	}
-	member, attached := state.AttachedIn(&words, !at.Addr.Addr().Is4())
+	member, attached := state.AttachedIn(&words, at.IsIPv6())
 	switch {
 	case !attached:
-		if last, _ := words.Attached(!at.Addr.Addr().Is4()); last != 0 && s.Settled() {
+		if last, _ := words.Attached(at.IsIPv6()); last != 0 && s.Settled() {
 			s.Claimed.Set(w.Now)
+			if last != w.Member {
+				s.Recovery.NoteFormer(last)
+			}
 		}
 		w.take(s, at)
 	case member == w.Member:
@@ -126,7 +129,7 @@ func (w *Worker) Keeps(s *session.Session, at *session.Path) {
 	if !w.View.PeerHot(s.ID.Address, &words) {
 		return
 	}
-	if member, ok := state.AttachedIn(&words, !at.Addr.Addr().Is4()); ok && member != w.Member && w.Arrives(s, state, at) == NotSent {
+	if member, ok := state.AttachedIn(&words, at.IsIPv6()); ok && member != w.Member && w.Arrives(s, state, at) == NotSent {
 		if s.Settled() {
 			w.takeFrom(member, s, at)
 		} else {
@@ -214,7 +217,7 @@ func (w *Worker) takeFrom(member table.MemberID, s *session.Session, at *session
 	if s.Claimed.Since(w.Now) > session.StampPrecision {
 		w.NotifyAbout(member, core.KindPartnersWanted, s.FamilyOf(at))
 	}
-	s.Reach.NoteFormer(member)
+	s.Recovery.NoteFormer(member)
 	s.Claimed.Set(w.Now)
 	w.take(s, at)
 }
@@ -258,7 +261,7 @@ const (
 // member that sent the peer.
 func (w *Worker) Arrives(s *session.Session, state *fsm.State, at *session.Path) arrival {
 	var rec table.Record
-	v6 := !at.Addr.Addr().Is4()
+	v6 := at.IsIPv6()
 	if !state.PeerKeyless(s.ID.Address, &rec) {
 		return NotSent
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/vl1"
@@ -96,7 +96,7 @@ func (c *Manager) redirect(state *fsm.State, m *move, rec *table.Record) (over b
 	l.Origin.Store(&m.origin)
 	l.To.Store(uint32(m.target))
 	m.s.Marks.Set(session.MarkSentTwice, false)
-	m.s.Reach.SetFormers(0)
+	m.s.Recovery.SetFormers(0)
 	w.Revoke(m.s.ID.Address)
 	w.Inc(stats.HandoffsSent)
 	if protocol := m.s.Protocol(); protocol != 0 && protocol <= session.Introduces {
@@ -106,7 +106,7 @@ func (c *Manager) redirect(state *fsm.State, m *move, rec *table.Record) (over b
 		return false
 	}
 	l.Until.Store(w.Now + targetSlow + 2*managerTick.Milliseconds())
-	w.SendRedirect(m.origin, m.s, core.RedirectPath(to))
+	w.SendRedirect(m.origin, m.s, core.RedirectTo(to))
 	return false
 }
 
@@ -183,16 +183,16 @@ func (c *Manager) offerBack(m *move) {
 	l.To.Store(0)
 	at := &session.Path{Origin: m.origin}
 	at.Heard.Store(m.sentAt)
-	c.w.ReportSign(reset.MemberLost, m.s, at)
+	c.w.Repairer.Offer(recovery.MemberLost, m.s, at)
 	m.phase, m.began = cutOff, c.w.Now
 }
 
-// cutOff waits until this member is back. Its sweep then leaves the client out if the log has it at the target.
+// cutOff waits until this member is back. If the log has the client at the target, that member must reset it then.
 func (c *Manager) cutOff(m *move) (over bool) {
 	if c.w.Around.IsWithdrawn {
 		return c.w.Now-m.began > takeBackFor
 	}
-	c.w.SendSign(m.target, reset.Sign{Device: m.s.ID.Address, Reason: reset.PassedOn})
+	c.w.Repairer.Report(recovery.MemberBack, m.s.ID.Address)
 	return true
 }
 
@@ -203,6 +203,7 @@ func (c *Manager) takeBack(m *move) {
 	l.Until.Store(0)
 	l.To.Store(0)
 	w.FindMain(m.s, m.origin.Addr)
+	m.s.Recovery.NoteFormer(m.target) // after a failover, the self-redirects may be too few for the priority of that path
 	w.Inc(stats.HandoffsRolledBack)
 	m.phase, m.began, m.next = back, w.Now, w.Now+pushFirst
 	c.nop(m)
@@ -221,7 +222,7 @@ func (c *Manager) back(state *fsm.State, m *move, rec *table.Record) (over bool)
 	if m.s.Heard.Load() < m.began && m.nops < maxNops && w.Now-m.began >= int64(m.nops)*nopAgain {
 		c.nop(m)
 	}
-	c.resetOnReturn(state, m)
+
 	if m.pushes > 0 && w.Now >= m.next {
 		c.selfRedirect(state, m)
 	}
@@ -232,25 +233,13 @@ func (c *Manager) back(state *fsm.State, m *move, rec *table.Record) (over bool)
 	return m.pushes == 0 && ended || w.Now-m.began > takeBackFor
 }
 
-// resetOnReturn resets a client that was taken back, as soon as it answers. The self-redirects alone may be too few: after a failover, the
-// log can have a lower priority for its path than the client has.
-func (c *Manager) resetOnReturn(state *fsm.State, m *move) {
-	if m.wasReset || m.introduced || !m.s.Settled() || state.Settings.RescueRate == 0 {
-		return
-	}
-	if at := m.s.HeardSince(m.v6, m.began); at != nil {
-		m.wasReset = true
-		c.w.ReportSign(reset.HandoffFailed, m.s, at)
-	}
-}
-
 // selfRedirect redirects a peer to this member. The client then drops paths of lower priority.
 func (c *Manager) selfRedirect(state *fsm.State, m *move) {
 	w := c.w
 	m.pushes--
 	m.next = w.Now + pushAgain
 	if to, ok := placement.EndpointFor(state, w.Member, m.v6, m.port); ok && m.origin.Addr.IsValid() {
-		w.SendRedirect(m.origin, m.s, core.RedirectPath(to)) // always on the same path: each redirect raises its priority
+		w.SendRedirect(m.origin, m.s, core.RedirectTo(to)) // always on the same path: each redirect raises its priority
 		w.Inc(stats.HandoffSelfRedirects)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -153,7 +153,7 @@ func (w *Worker) Note(kind rootEventKind, payload []byte, from session.Origin) {
 		return
 	}
 	if kind == rootEchoed && payload[0]&flagResets != 0 {
-		w.ReportToMember(reset.OtherRootAsked, vl1.Address(binary.BigEndian.Uint64(payload[1:])))
+		w.Repairer.Report(recovery.OtherRootAsked, vl1.Address(binary.BigEndian.Uint64(payload[1:])))
 		return
 	}
 	select {
@@ -183,7 +183,7 @@ type Watch struct {
 	accusedUntil int64 // ms
 	askedMs      int64 // last question to the other members
 	turnMs       int64 // last probe of an address in turn
-	lastSweeps   [reset.ScopeCount]int64
+	lastSweeps   [recovery.ScopeCount]int64
 }
 
 // at returns the address with an endpoint, or nil.
@@ -195,7 +195,7 @@ func (b *Watch) at(endpoint netip.AddrPort) *watchedRoot {
 }
 
 // Probe counts the answers, sends the probes that are due, and returns which clients should choose between the roots again.
-func (w *Worker) Probe(b *Watch, hasClients bool) reset.Scope {
+func (w *Worker) Probe(b *Watch, hasClients bool) recovery.Scope {
 	defer w.publishVerdicts(b)
 	w.followPlanet(b)
 	for range len(w.events) {
@@ -272,7 +272,7 @@ func (w *Worker) reasonsFor(b *Watch, o *watchedRoot, mine placement.Share) prob
 }
 
 // sweepDue returns which clients must be reset because addresses have failed or are back.
-func (b *Watch) sweepDue(now int64) (due reset.Scope) {
+func (b *Watch) sweepDue(now int64) (due recovery.Scope) {
 	for _, o := range b.all {
 		promises := func(other *watchedRoot) bool {
 			return other.Root == o.Root && other.Verdict == RootWell && other.promisedMs >= o.changedMs
@@ -281,7 +281,7 @@ func (b *Watch) sweepDue(now int64) (due reset.Scope) {
 			verdict: o.Verdict, wasWell: o.WasWell, takenOver: o.takenOver, sinceMs: o.changedMs, lastSweeps: b.lastSweeps,
 			promised: slices.ContainsFunc(b.all, promises),
 		}
-		var kind reset.Scope
+		var kind recovery.Scope
 		kind, o.takenOver = fate.sweep(now)
 		due = max(due, kind)
 	}
@@ -458,12 +458,12 @@ func (b *Watch) nearest(present session.Origin) (best *watchedRoot) {
 	return best
 }
 
-// Via returns the way to the nearest root that is well, that root, and whether it is a rootd. The way is invalid if there is none.
-func (b *Watch) Via(present session.Origin) (to session.Origin, root vl1.Address, isRootd bool) {
+// Via returns the way to the nearest root that is well, and that root. The way is invalid if there is none.
+func (b *Watch) Via(present session.Origin) (to session.Origin, root vl1.Address) {
 	if o := b.nearest(present); o != nil {
-		return o.to, o.Root, o.loops
+		return o.to, o.Root
 	}
-	return session.Origin{}, 0, false
+	return session.Origin{}, 0
 }
 
 // IsAccused reports whether another root has found that this member answers, but does not relay.

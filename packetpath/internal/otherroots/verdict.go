@@ -1,7 +1,7 @@
 package otherroots
 
 import (
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/transport/loss"
 )
 
@@ -147,22 +147,20 @@ type rootFate struct {
 	takenOver  bool  // the devices were reset because it had failed
 	promised   bool  // since it fell silent, its root has said at another address that it moves the devices of dead members
 	sinceMs    int64 // when the probes began that have led to the verdict
-	lastSweeps [reset.ScopeCount]int64
+	lastSweeps [recovery.ScopeCount]int64
 }
 
 // sweep returns which devices must be reset now, and the next value of takenOver. A sweep that has begun since the change has seen it.
-func (f rootFate) sweep(now int64) (kind reset.Scope, takenOver bool) {
+func (f rootFate) sweep(now int64) (kind recovery.Scope, takenOver bool) {
 	switch {
-	case f.verdict == RootWell && f.takenOver:
-		kind = reset.AllDevices
 	case f.verdict == RootWell, f.verdict == RootUnknown:
 		return NoSweep, false
 	case f.takenOver, !f.wasWell:
 		return NoSweep, true
 	case f.verdict == RootSilent && (f.promised || now-f.sinceMs > rescueTakes+rootMostMissed*rootRetryEvery):
-		kind = reset.OldClients
+		kind = recovery.OldClients
 	default:
-		kind, takenOver = reset.Unattached, true
+		kind, takenOver = recovery.Unattached, true
 	}
 	if f.wasSwept(kind) {
 		kind = NoSweep
@@ -171,8 +169,8 @@ func (f rootFate) sweep(now int64) (kind reset.Scope, takenOver bool) {
 }
 
 // wasSwept reports whether a sweep that includes a kind has begun since the change.
-func (f rootFate) wasSwept(kind reset.Scope) bool {
-	for including := kind; including < reset.ScopeCount; including++ {
+func (f rootFate) wasSwept(kind recovery.Scope) bool {
+	for including := kind; including < recovery.ScopeCount; including++ {
 		if f.lastSweeps[including] > f.sinceMs {
 			return true
 		}
@@ -181,4 +179,4 @@ func (f rootFate) wasSwept(kind reset.Scope) bool {
 }
 
 // NoSweep is the scope if the other roots give no cause for a sweep.
-const NoSweep = reset.OneDevice
+const NoSweep = recovery.OneDevice

@@ -1,12 +1,13 @@
 package otherroots
 
 import (
-	"github.com/google/go-cmp/cmp"
 	"net/netip"
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 )
 
 // Each letter is a probe: g is answered and relayed, a is only answered, and - is lost. w is lost, too, but another member has an answer.
@@ -81,13 +82,13 @@ func TestPeriodOfProbes(t *testing.T) {
 
 func TestWhoIsResetForAnotherRoot(t *testing.T) {
 	const now, justNow, longAgo = 100_000, 98_000, 70_000
-	const ofOld, ofUnattached, ofAll = reset.OldClients, reset.Unattached, reset.AllDevices
-	type sweeps = [reset.ScopeCount]int64
-	strays, all, old := sweeps{ofUnattached: now - 100}, sweeps{ofAll: now - 100}, sweeps{ofOld: longAgo + 2_000}
+	const ofOld, ofUnattached = recovery.OldClients, recovery.Unattached
+	type sweeps = [recovery.ScopeCount]int64
+	strays, old := sweeps{ofUnattached: now - 100}, sweeps{ofOld: longAgo + 2_000}
 	for _, c := range []struct {
 		name      string
 		fate      rootFate
-		want      reset.Scope
+		want      recovery.Scope
 		takenOver bool
 	}{
 		{"well", rootFate{verdict: RootWell, wasWell: true}, NoSweep, false},
@@ -98,8 +99,7 @@ func TestWhoIsResetForAnotherRoot(t *testing.T) {
 		{"its root moves the devices", rootFate{verdict: RootSilent, wasWell: true, promised: true, sinceMs: justNow}, ofOld, false},
 		{"its root has moved them", rootFate{verdict: RootSilent, wasWell: true, sinceMs: longAgo, lastSweeps: old}, NoSweep, false},
 		{"does not relay", rootFate{verdict: RootNotRelaying, wasWell: true, promised: true, sinceMs: justNow}, ofUnattached, true},
-		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, ofAll, false},
-		{"is back with another address", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: all}, NoSweep, false},
+		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, NoSweep, false},
 	} {
 		if got, takenOver := c.fate.sweep(now); got != c.want || takenOver != c.takenOver {
 			t.Errorf("%s: sweep %d and taken over %v, want %d and %v", c.name, got, takenOver, c.want, c.takenOver)

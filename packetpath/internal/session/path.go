@@ -131,3 +131,6 @@ func better(a, b *Path) *Path {
 	}
 	return a
 }
+
+// IsIPv6 reports the address family.
+func (o Origin) IsIPv6() bool { return !o.Addr.Addr().Is4() }

@@ -450,3 +450,12 @@ func (s *Session) onlyTCP() {
 		}
 	}
 }
+
+// WithEachPath calls f for each path, while no other goroutine can change them. f must not call the session.
+func (s *Session) WithEachPath(f func(*Path)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.paths {
+		f(p)
+	}
+}

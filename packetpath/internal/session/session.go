@@ -12,7 +12,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/limiter"
-	"github.com/rootd/rootd/packetpath/internal/reset"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -37,7 +37,7 @@ type Session struct {
 	Key  vl1.Key
 
 	Marks    marks
-	Reach    reset.Record
+	Recovery recovery.Record
 	Observed stamp // last report to the proposer
 	Worlds   stamp // last time that a world was sent
 
@@ -81,20 +81,17 @@ type marks struct{ bits atomic.Uint32 }
 type Mark uint32
 
 const (
-	MarkAssumed      Mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
-	MarkHurried                       // its NAT had closed between two keep-alives, when it was last invited
-	MarkSlowed                        // it was told a long round trip, while this member was withdrawn
-	MarkCorrected                     // it has been told the true one since
-	MarkWatched                       // a check waits for its next keepalive
-	MarkMeasured4                     // the handoff manager is measuring it in IPv4
-	MarkMeasured6                     // the same in IPv6
-	MarkProbed                        // this member probes it for another one
-	MarkUnrecorded                    // the log did not have it at the last check
-	MarkSentTwice                     // the redirect of its last handoff was repeated
-	MarkWaits                         // the handoff manager polls it
-	MarkIsProbe                       // it is not a client: see probeProtocol
-	MarkLostPartners                  // it may have partners that were known only to a process that has ended
-	MarkKeepsStandby                  // the controller probes it, as it does a gateway, and needs its standby for that
+	MarkAssumed    Mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see Root.Reconnect
+	MarkHurried                     // its NAT had closed between two keep-alives, when it was last invited
+	MarkSlowed                      // it was told a long round trip, while this member was withdrawn
+	MarkCorrected                   // it has been told the true one since
+	MarkMeasured4                   // the handoff manager is measuring it in IPv4
+	MarkMeasured6                   // the same in IPv6
+	MarkProbed                      // this member probes it for another one
+	MarkUnrecorded                  // the log did not have it at the last check
+	MarkSentTwice                   // the redirect of its last handoff was repeated
+	MarkWaits                       // the handoff manager polls it
+	MarkIsProbe                     // it is not a client: see probeProtocol
 )
 
 func (m *marks) Has(which Mark) bool { return m.bits.Load()&uint32(which) != 0 }
@@ -136,7 +133,7 @@ func (s *Session) Family(v6 bool) *atomic.Pointer[Path] {
 func (s *Session) BestFor(a netip.Addr) *atomic.Pointer[Path] { return s.Family(!a.Is4()) }
 
 // RelaysHere reports whether the keepalives of a client come to this member.
-func (s *Session) RelaysHere(now int64) bool { return s.Reach.Keepalive(now) == reset.OnTime }
+func (s *Session) RelaysHere(now int64) bool { return s.Recovery.RelaysHere(now) }
 
 // RecordCheckEvery is the time, in ms, between two comparisons if nothing was reported.
 const RecordCheckEvery = 60_000
@@ -153,5 +150,5 @@ func (s *Session) KnowsMoreThan(rec *table.Record) bool {
 }
 
 func (s *Session) FamilyOf(at *Path) PeerFamily {
-	return PeerFamily{s.ID.Address, !at.Addr.Addr().Is4()}
+	return PeerFamily{s.ID.Address, at.IsIPv6()}
 }

@@ -103,3 +103,17 @@ func prefetchVisits(sessions []*Session, lines *prefetch.Lines) {
 	lines.Fetch()
 	PrefetchBestPaths(sessions, lines)
 }
+
+// PrefetchKeepalives loads what the check of a regular keepalive needs. A session may be nil.
+func PrefetchKeepalives(sessions []*Session, lines *prefetch.Lines) {
+	for _, s := range sessions {
+		if s != nil {
+			lines.Add(unsafe.Pointer(s))
+			lines.Add(unsafe.Pointer(&s.Recovery))
+			lines.Add(unsafe.Pointer(&s.Leaving))
+			lines.Add(unsafe.Pointer(&s.Partners))
+		}
+	}
+	lines.Fetch()
+	PrefetchBestPaths(sessions, lines)
+}

@@ -32,8 +32,7 @@ type parkedStandby struct {
 	echoID        atomic.Uint64 // 0: answered
 	echoed, heard atomic.Uint32 // low bits of the ms
 
-	suite           vl1.Suite
-	hasLostPartners bool
+	suite vl1.Suite
 }
 
 // msSince returns the time since one of the times of a parked standby. The goroutine that stored it may have read the clock later.
@@ -75,7 +74,7 @@ func (t *parkedTable) each(shard int, f func(*parkedStandby)) {
 // mayPark reports whether a session does nothing but keep the path at open, and that path works.
 func (w *Worker) mayPark(s *session.Session, sb *session.Standby, at *session.Path) bool {
 	works := at.Missed.Load() == 0 && at.EchoID.Load() == 0 && sb.Challenged.Load() == nil && !s.IsHurried(w.Now)
-	isNeeded := w.Now-sb.Used.Load() < parkAfter || s.Marks.Has(session.MarkProbed) || s.Away(at.Addr.Addr(), w.Now) || s.Reach.Owed(w.Now) != 0
+	isNeeded := w.Now-sb.Used.Load() < parkAfter || s.Marks.Has(session.MarkProbed) || s.Away(at.Addr.Addr(), w.Now) || s.Recovery.IsAwaited()
 	return works && !isNeeded && s.AnswersEcho() && !s.HasPaths() && w.staysParked(s.ID.Address, at.Origin)
 }
 
@@ -89,7 +88,7 @@ func (w *Worker) staysParked(peer vl1.Address, at session.Origin) bool {
 func (w *Worker) park(s *session.Session, at *session.Path) {
 	p := &parkedStandby{
 		peer: s.ID.Address, keyStart: [8]byte(s.ID.Key[:]), key: s.Key, at: at.Origin, partners: s.Partners.Load(),
-		suite: w.SuiteFor(s), hasLostPartners: s.Marks.Has(session.MarkLostPartners),
+		suite: w.SuiteFor(s),
 	}
 	p.echoed.Store(uint32(at.Echoed.Load()))
 	p.heard.Store(uint32(at.Heard.Load()))
@@ -143,7 +142,6 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 	s.TakeVersion(&rec)
 	s.Heard.Store(at.Heard.Load())
 	s.Partners.Store(p.partners)
-	s.Marks.Set(session.MarkLostPartners, p.hasLostPartners)
 	s.Standby.Store(sb)
 	return s
 }
@@ -218,15 +216,6 @@ func (r *Standbys) EachParkedAsSession(shard int, f func(*session.Session)) {
 
 // KeepAllParkedOpen visits the parked standbys of a shard. It may make sessions.
 func (w *Worker) KeepAllParkedOpen(shard int) { w.parked.each(shard, w.keepParkedOpen) }
-
-// UnparkPeersOf makes the sessions of the parked standbys of a shard whose peers are at a member.
-func (w *Worker) UnparkPeersOf(member table.MemberID, shard int) {
-	w.parked.each(shard, func(p *parkedStandby) {
-		if w.memberOfParked(p) == member {
-			w.unpark(p)
-		}
-	})
-}
 
 // ParkedSilence returns the ms since the last packet of a peer whose standby is parked, and false if there is no such standby.
 func (r *Standbys) ParkedSilence(peer vl1.Address) (int64, bool) {

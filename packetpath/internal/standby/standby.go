@@ -58,17 +58,11 @@ func (r *Standbys) NewWorker(w *core.Worker) *Worker { return &Worker{Worker: w,
 // is lost, the member asks again whenever it reports the client to the log, which it does about every ten minutes.
 // While nothing else happens, a standby needs no session (standby_parked.go).
 //
-// A client that relays through the root of a second cluster has a standby there, and that root can carry a redirect. So a large member
-// keeps no standby for it, while that root works.
-//
 // As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
 // all the time.
 const (
 	StandbyFor       = 100_000 // ms for which a standby lasts after a message, or after it has last been the successor in the log
 	standbyMaxMissed = 2       // unanswered ECHOs after which the NAT counts as closed
-
-	// relaysElsewhereAfter is the time, in ms, without a keepalive after which a client counts as relaying through another root.
-	relaysElsewhereAfter = 60_000
 
 	// readyStandbyLevel is the first feature level whose standbys go on by themselves, and outlast an upgrade.
 	readyStandbyLevel = 7
@@ -95,10 +89,7 @@ func (w *Worker) Ask(s *session.Session) {
 		return
 	}
 	state, hasNews := w.View.State(), s.Stood.Ms() == 0
-	if w.otherRootReplacesStandby(s) {
-		w.dismissStandby(s, at)
-		return
-	}
+
 	to := w.Choose(s, at)
 	if to != 0 && !hasNews && s.ReadyStandby.Load() == placement.IncarnationID(state, to) {
 		return
@@ -110,37 +101,6 @@ func (w *Worker) Ask(s *session.Session) {
 		w.sendToStandby(to, s, at, core.KindStandby)
 	default:
 		s.Stood.Set(0)
-	}
-}
-
-// SmallMember is the number of sessions up to which a member keeps all standbys. They also help if both clusters fail at once. Only a
-// replay changes it.
-var SmallMember = 10_000
-
-// otherRootReplacesStandby reports whether a peer needs no standby in this cluster. A growing member gives up its standbys gradually.
-func (w *Worker) otherRootReplacesStandby(s *session.Session) bool {
-	if !w.Around.ViaKeepsOpen || s.Reach.SinceKeepalive(w.Now) < relaysElsewhereAfter || s.Marks.Has(session.MarkKeepsStandby) {
-		return false
-	}
-	isBeyondSmall := placement.LotOf(s.ID.Address, 0)*float64(w.Sessions.Len()) >= float64(SmallMember)
-	return isBeyondSmall && w.View.State().Feature() >= readyStandbyLevel
-}
-
-// dismissStandby ends the standby of a peer, if one is ready.
-func (w *Worker) dismissStandby(s *session.Session, at *session.Path) {
-	s.Stood.Set(w.Now)
-	if ready := s.ReadyStandby.Swap(0); ready != 0 {
-		w.NotifyAbout(placement.MemberOfIncarnation(ready), core.KindStandbyDismissed, s.FamilyOf(at))
-	}
-}
-
-// StandbyDismissed handles that message.
-func (w *Worker) StandbyDismissed(peer vl1.Address) {
-	if p := w.parked.Get(peer); p != nil {
-		w.parked.Drop(peer, p)
-	}
-	if s := w.Sessions.Get(peer); s != nil && s.Standby.Load() != nil {
-		w.resignAndEndSession(s)
 	}
 }
 
@@ -179,7 +139,7 @@ func (w *Worker) sendToStandby(to table.MemberID, s *session.Session, at *sessio
 
 // Choose returns the standby of a peer, or 0, and notes the time of this choice. at may be nil.
 func (w *Worker) Choose(s *session.Session, at *session.Path) table.MemberID {
-	if w.NewLink == nil || w.KeepWarm == 0 || !s.Settled() || !s.AnswersEcho() || at == nil || at.TCP || w.otherRootReplacesStandby(s) {
+	if w.NewLink == nil || w.KeepWarm == 0 || !s.Settled() || !s.AnswersEcho() || at == nil || at.TCP {
 		return 0
 	}
 	state := w.View.State()
@@ -190,7 +150,7 @@ func (w *Worker) Choose(s *session.Session, at *session.Path) table.MemberID {
 	if !state.PeerKeyless(s.ID.Address, &rec) {
 		return 0
 	}
-	v6 := !at.Addr.Addr().Is4()
+	v6 := at.IsIPv6()
 	if member, ok := state.Attached(&rec, v6); !ok || member != w.Member {
 		return 0
 	}
@@ -266,7 +226,7 @@ func (w *Worker) successorRole(peer vl1.Address, at session.Origin) (member tabl
 	if state.Feature() < readyStandbyLevel || state.Settings.RescueRate == 0 || !state.PeerKeyless(peer, &rec) {
 		return 0, false
 	}
-	v6 := !at.Addr.Addr().Is4()
+	v6 := at.IsIPv6()
 	member, isServed := state.Attached(&rec, v6)
 	if !isServed {
 		return 0, true
@@ -430,4 +390,22 @@ func (w *Worker) SessionForMember(peer vl1.Address) (s *session.Session, isNew b
 	created.Heard.Store(w.Now)
 	s = w.Sessions.InsertForOther(created, 2*w.Sessions.Max)
 	return s, s == created
+}
+
+// Reaches reports whether this member is the standby of a peer, and has a path to it. A parked standby stays parked.
+func (r *Standbys) Reaches(peer vl1.Address) bool {
+	if s := r.shared.Sessions.Get(peer); s != nil {
+		sb := s.Standby.Load()
+		return sb != nil && sb.At.Load() != nil
+	}
+	return r.parked.Get(peer) != nil
+}
+
+// EachPeer yields the peers of which this member is the standby.
+func (r *Standbys) EachPeer(yield func(vl1.Address) bool) {
+	goesOn := true
+	for shard := range session.Shards {
+		r.parked.each(shard, func(p *parkedStandby) { goesOn = goesOn && yield(p.peer) })
+		r.shared.Sessions.Each(shard, func(s *session.Session) { goesOn = goesOn && (s.Standby.Load() == nil || yield(s.ID.Address)) })
+	}
 }

@@ -182,16 +182,6 @@ func (o *outage) followsLossOfStandby() bool {
 	return o.device.Gateway && o.failureWithoutSecondCluster() != nil && o.ownFault(regainedWithin, "restart-router") != nil
 }
 
-func (o *outage) followsDeathOfLargeMember() bool {
-	return o.last(sameMoment, func(e *event) bool {
-		if !e.isFailure() || !e.member().IsLarge || !slices.Contains(e.users, o.device) {
-			return false
-		}
-		others := slices.DeleteFunc(o.trial.fleet(), func(m *Member) bool { return m.Cluster == e.member().Cluster })
-		return len(others) > 0 && !slices.ContainsFunc(others, func(m *Member) bool { return !m.State.Down })
-	}) != nil
-}
-
 func (o *outage) followsLoss() bool {
 	const heavy = 0.2
 	failure := o.last(sameMoment, (*event).isFailure)

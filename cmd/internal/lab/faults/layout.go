@@ -21,9 +21,7 @@ type MemberPlan struct {
 	Name, Cluster string
 	Place         internet.Place
 
-	// Only the world has these.
-	IsLarge     bool // it has so many devices that it keeps only some of their standbys
-	HasOldLinux bool // its kernel is older than 6.15
+	HasOldLinux bool // its kernel is older than 6.15; only in the world
 }
 
 // MemberPlans returns the members of a trial. Bob is about three times as far from most devices as Alice.

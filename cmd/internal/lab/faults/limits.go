@@ -81,13 +81,6 @@ func Limits() []Limit {
 			applies:   (*outage).followsLossOfStandby, measure: (*outage).untilNextHello,
 		},
 		{
-			Name: "cluster-and-large-member-die",
-			Situation: "the cluster that a device relays through fails as a whole, at the same time as its [large member](pacing.md#standbys) " +
-				"in the other cluster",
-			Effect:  "the device may have no standby. If its NAT admits no other member, it finds one by itself, after minutes",
-			applies: (*outage).followsDeathOfLargeMember, measure: (*outage).untilNextHello,
-		},
-		{
 			Name: "death-after-loss", Situation: "a member dies within a minute after heavy loss on its links",
 			Effect:  "[more probes](#loss-is-not-failure) must be missed, so its devices may be out for up to 20 s",
 			applies: (*outage).followsLoss, adds: 10 * time.Second,

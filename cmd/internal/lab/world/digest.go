@@ -25,8 +25,7 @@ var (
 
 // replayOnly has what only the build of a replay can change in the members. Otherwise its functions are nil.
 var replayOnly struct {
-	scalePace      func(share float64)
-	setSmallMember func(sessions int)
+	scalePace func(share float64)
 }
 
 func isReplay() bool { return os.Getenv(overlay.SeedVariable) != "" }

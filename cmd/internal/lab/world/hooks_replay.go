@@ -5,5 +5,5 @@ package world
 import "github.com/rootd/rootd/packetpath"
 
 func init() {
-	replayOnly.scalePace, replayOnly.setSmallMember = packetpath.ScalePace, packetpath.SetSmallMember
+	replayOnly.scalePace = packetpath.ScalePace
 }

@@ -73,12 +73,6 @@ func inTrial(t *testing.T, s scenario.Scenario, out io.Writer, f func(*trial)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if plan.Members[0].IsLarge {
-		if replayOnly.setSmallMember == nil {
-			t.Fatal("only make stories can run large servers")
-		}
-		replayOnly.setSmallMember(0)
-	}
 	tr := &trial{plan: plan, out: out, inLANs: map[lanPort]*site{}}
 	tr.Trial = faults.New(faults.Options{Seed: s.Seed, Machines: machines{tr}, Wait: plan.Wait, Log: out, Diary: out, Changed: tr.noteChange})
 	withTwoRoots(t, s.Seed, tr.connect, func(fleet *twoRoots) {

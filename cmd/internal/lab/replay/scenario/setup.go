@@ -32,7 +32,7 @@ const (
 // SetupStatements describes the statements of a set-up, in the order in which a line is matched.
 func SetupStatements() []faults.Statement {
 	return []faults.Statement{
-		{Form: serversWith, About: "the options are `large`, as with over 10,000 devices, and `old-linux`, before 6.15"},
+		{Form: serversWith, About: "the only option is `old-linux`, before 6.15"},
 		{Form: servers, About: "`a1` to `a3` are Alice, and `b1` to `b3` Bob; by default all six. `h1 f1` is a server at home with an upstream"},
 		{Form: devicesWith, About: "devices of one private network, with the options below"},
 		{Form: devices, About: "the same, near the first server and behind a strict NAT"},
@@ -117,12 +117,12 @@ func (p *Plan) addServers(names, options []string) error {
 		return errors.New("name a1 or more of Alice and any number of Bob, each counted from 1, as in a1 a2 b1; or name h1 f1")
 	}
 	for _, option := range options {
-		if option != "large" && option != "old-linux" {
-			return story.Unknown("option of servers", option, []string{"large", "old-linux"})
+		if option != "old-linux" {
+			return story.Unknown("option of servers", option, []string{"old-linux"})
 		}
 	}
 	for i := range p.Members {
-		p.Members[i].IsLarge, p.Members[i].HasOldLinux = slices.Contains(options, "large"), slices.Contains(options, "old-linux")
+		p.Members[i].HasOldLinux = slices.Contains(options, "old-linux")
 	}
 	return nil
 }
