@@ -312,6 +312,7 @@ func TestAParkedStandbyDoesNotAllocate(t *testing.T) {
 	w.KeepWarm, w.Now = 25*time.Second, w.Clock()
 	at, role := s.Best.Load(), &session.Standby{}
 	at.Heard.Store(w.Now)
+	at.Echoed.Store(w.Now)
 	role.At.Store(at)
 	role.Until.Store(w.Now + 100_000)
 	s.Forget(false)

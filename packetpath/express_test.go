@@ -57,7 +57,7 @@ func newExpressBench(t *testing.T, lane *express.Table, peers int, change func(*
 		at, _ := s.HeardFrom(from, uint64(i)+1, b.w.Now)
 		at.Confirmed.Store(true)
 		b.hops[s.ID.Address] = 1 + uint32(i/8%2) // the program runs on the first
-		s.HeardFrom(from, uint64(i)+1, b.w.Now)  // relays use it now
+		b.w.SwitchTo(s, at)
 		b.peers, b.at = append(b.peers, s), append(b.at, from)
 	}
 	return b

@@ -473,7 +473,7 @@ func (c *client) asked() bool {
 	return false
 }
 
-// A client sends nothing by itself if a new member has the address that it uses. It gets a request, and is attached when it answers.
+// A client sends nothing by itself if a new member has the address that it uses. It gets a HELLO, and is attached when it answers.
 func TestPeersAreAskedAfterARestore(t *testing.T) {
 	inCluster(t, 3, nil, func(l *lab) {
 		other := l.rescuers()
@@ -481,10 +481,10 @@ func TestPeersAreAskedAfterARestore(t *testing.T) {
 		l.restore(0)
 		c.at = l.nodes[0]
 		p, from := c.word()
-		if p == nil || p.Verb() != vl1.VerbWhois || from != l.nodes[0].V4 {
+		if p == nil || p.Verb() != vl1.VerbHello || from != l.nodes[0].V4 {
 			t.Fatalf("%v from %v", p, from)
 		}
-		c.send(vl1.AppendOKWhois(c.Packet(vl1.VerbOK), p.ID(), &l.Self.Identity))
+		c.raw(c.answerTo(p))
 		for p := c.next(); p != nil; p = c.next() { // it answers the other requests, too
 			if p.Verb() != vl1.VerbPushDirectPaths || p.Hops() != 1 || c.push(p) != l.nodes[0].V4 {
 				t.Errorf("%v with %d hops", p.Verb(), p.Hops())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/repair"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/udp"
@@ -19,6 +20,7 @@ import (
 type idleFleet struct {
 	*bench
 	maintenance *maintenance
+	repairs     *repair.Loop
 	pulses      []udp.Message // in another order than the sessions are in memory
 	buffers     [core.BatchSize][64]byte
 }
@@ -72,6 +74,8 @@ func newIdleFleet(tb testing.TB, devices int) *idleFleet {
 	}
 	f.w.View = viewOf(tb, commands...)
 	f.maintenance = newMaintenance(r.newWorker(0))
+	repairer := r.newWorker(0)
+	f.repairs = repair.NewLoop(repairer.repairs, repairer.roots)
 	return f
 }
 
@@ -98,6 +102,7 @@ func (f *idleFleet) round() {
 		f.advance(core.MaintainTick)
 		f.maintenance.runTick()
 		f.maintenance.end()
+		f.repairs.Round()
 	}
 }
 

@@ -3,14 +3,12 @@ package packetpath_test
 import (
 	"net/netip"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/scripts/testenv/devicetest"
-	"github.com/rootd/rootd/transport/udp/udptest"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -93,64 +91,43 @@ func (l *lab) publishRoots(timestamp uint64, n int) (roots []vl1.Address) {
 	return roots
 }
 
-// A client may turn to a member that it has used before, and whose port then closes. That member has no devices in the log, so there is no
-// failover, and the client still answers the member that the log names.
-func TestClientWhosePulseReachesNoMemberIsReset(t *testing.T) {
+// A client may turn to a member that it has used before, long after that one has failed. It still answers the member that the log names.
+func TestClientThatTurnsAwayAfterAFailureIsResetOnce(t *testing.T) {
+	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
 	for _, tc := range []struct {
-		name         string
-		hasOtherPath bool
-		other        string // the state of the other member: well if empty, lost, down, or the family in which it counts as closed
-		pulses       string // one every five seconds: x arrives, - does not, and with ! the next packet to the client is lost, too
-		want         int    // resets
+		name    string
+		failure func(*steeredLab) // of the other member
+		later   time.Duration     // for so long, the keepalives still come
+		pulses  string            // then one every five seconds: x arrives, - does not
+		want    int               // resets
 	}{
-		{"the pulse stops", true, "", "xx--", 1},
-		{"it stays away", true, "", "xx------------", 1},
-		{"one pulse is lost", true, "", "xx-x-xx", 0},
-		{"the line loses packets", true, "", "xx!xx--", 0},
-		{"the client knows no other member", false, "", "xx----", 0},
-		{"one pulse is missing while the other member is closed", false, "IPv4", "xx-", 1},
-		{"the same while it is down", false, "down", "xx-", 1},
-		{"the same while it is lost", false, "lost", "xx-", 1},
-		{"the same on a line that loses packets", false, "IPv4", "xx!xx-", 0},
-		{"the pulse goes on while the other member is closed", true, "IPv4", "xxxx", 0},
-		{"the other member is closed in the other family", true, "IPv6", "xx-", 0},
+		{"nothing has failed", func(*steeredLab) {}, 0, "xx----", 0},
+		{"the endpoint has closed", closes, 0, "xx-", 1},
+		{"it has closed minutes ago", closes, 3 * time.Minute, "xx-", 1},
+		{"the client must have dropped its path there", closes, 5 * time.Minute, "xx-", 0},
+		{"the keepalives stay away", closes, 0, "xx------------", 1},
+		{"they stop twice", closes, 0, "xx-xx-", 1},
+		{"they go on", closes, 0, "xxxx", 0},
+		{"the member is down", func(l *steeredLab) { l.lose(2) }, time.Minute, "xx-", 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {
-				switch tc.other {
-				case "IPv4", "IPv6":
-					l.nodes[1].logAsClosed(tc.other == "IPv6")
-					time.Sleep(10 * time.Second) // the sweep that follows the verdict must not count
-				case "lost":
-					l.silent.Store(2)
-				case "down":
-					l.lose(2)
-				}
-				c, partner := l.clientAt(1, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000").attach()
-				if tc.hasOtherPath {
-					started(c)
-				}
-				c.at = l.nodes[0]
-				device := started(c)
-				c.raw(frame(c, partner, 0)) // a member measures the loss only of clients with partners
-				c.reports()
-				var losesNext atomic.Bool
-				l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate {
-					return udptest.Fate{Drop: to == c.addr && losesNext.Swap(false)}
-				})
-				device.liveWithPulse(2 * time.Minute) // the partner is silent, which causes one reset in this time
+				device := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+				device.liveWithPulse(20 * time.Second)
+				device.sendPulse()
 				before := l.sum(packetpath.PathResets)
+				tc.failure(l)
+				device.liveWithPulse(tc.later)
 				for _, pulse := range tc.pulses {
 					next := time.Now().Add(5 * time.Second)
-					losesNext.Store(pulse == '!')
 					if pulse == 'x' {
-						c.sendPulse()
+						device.sendPulse()
 					}
 					device.live(3 * time.Second)
 					time.Sleep(time.Until(next))
 				}
 				if got := l.sum(packetpath.PathResets) - before; got != tc.want {
-					t.Errorf("%d resets, want %d", got, tc.want)
+					t.Errorf("%d resets, want %d: %v", got, tc.want, device.reasons())
 				}
 			})
 		})

@@ -113,7 +113,7 @@ func TestReconnectingIsPaced(t *testing.T) {
 		if p, _ := late.datagram(); p == nil || time.Since(start) > 100*time.Millisecond {
 			t.Errorf("the peer that was active last was greeted after %v", time.Since(start))
 		}
-		time.Sleep(300*time.Millisecond - time.Since(start))
+		time.Sleep(299*time.Millisecond - time.Since(start)) // before the tick that ends this time
 		if n := l.count(packetpath.Challenges); n < 1000 || n > 2000 {
 			t.Errorf("%d of %d peers greeted in 0.3 s", n, peers)
 		}

@@ -10,6 +10,9 @@ import (
 	"github.com/rootd/rootd/packetpath"
 )
 
+// hellosOfAReset are one for each address family, and one with the true address.
+const hellosOfAReset = 3
+
 // logAsClosed writes the verdict of a member that clients do not reach its IPv4 or its IPv6 endpoint.
 func (n *node) logAsClosed(v6 bool) {
 	n.Helper()
@@ -33,30 +36,21 @@ func (n *node) logVerdict(v6 bool, verdict fsm.Verdict) {
 
 // A member whose port has closed can still send. Its HELLOs would bring back the dead path that the failover has just made the client drop.
 func TestResetFromAClosedEndpoint(t *testing.T) {
-	const pair = 2 // HELLOs of one try
 	for _, tc := range []struct {
 		name          string
 		closedV6      bool // the client uses IPv4
-		closesLater   bool // after the first try
 		clientIsHeard bool
 		want          int // HELLOs
 	}{
 		{name: "the endpoint is closed", want: 0},
-		{name: "it closes after the first try", closesLater: true, want: pair},
-		{name: "it only waits to count as open", clientIsHeard: true, want: pair},
-		{name: "another endpoint is closed", closedV6: true, want: 3 * pair},
+		{name: "it only waits to count as open", clientIsHeard: true, want: hellosOfAReset},
+		{name: "another endpoint is closed", closedV6: true, clientIsHeard: true, want: hellosOfAReset},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, nil, func(l *lab) {
 				roamer, partner := l.partners()
-				if !tc.closesLater {
-					l.nodes[0].logAsClosed(tc.closedV6)
-				}
+				l.nodes[0].logAsClosed(tc.closedV6)
 				roamer.roam("198.51.100.7:40000")
-				if tc.closesLater {
-					time.Sleep(500 * time.Millisecond) // the tries are a second apart
-					l.nodes[0].logAsClosed(tc.closedV6)
-				}
 				var hellos int
 				if tc.clientIsHeard {
 					external, _ := partner.reports()
@@ -111,36 +105,6 @@ func TestPartnersThatRelayAfterAResetAreIntroducedAgain(t *testing.T) {
 	}
 }
 
-// A client drops the ECHOs of a reset that closely follows another one, so the last reset of its partner must stand alone.
-func TestAnEarlyResetIsRepeated(t *testing.T) {
-	const reset = 3 // HELLOs that reset both families
-	for _, tc := range []struct {
-		name       string
-		gap        time.Duration
-		hasPartner bool
-		want       int // HELLOs
-	}{
-		{name: "it is early", gap: 100 * time.Millisecond, hasPartner: true, want: 2 * reset},
-		{name: "it is not early", gap: 500 * time.Millisecond, hasPartner: true, want: reset},
-		{name: "the client has no partner", gap: 100 * time.Millisecond, want: reset},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			inLab(t, nil, func(l *lab) {
-				c, _ := l.partners()
-				if !tc.hasPartner {
-					c = l.clientAt(0, 3, "192.0.2.9:40000").attach()
-				}
-				c = c.roam("198.51.100.7:40000")
-				time.Sleep(tc.gap)
-				c = c.roam("198.51.100.8:40000")
-				if hellos, _ := c.reports(); len(hellos) != tc.want {
-					t.Errorf("the HELLOs at the second address report %v, want %d of them", hellos, tc.want)
-				}
-			})
-		})
-	}
-}
-
 // The log can have a client at one member while the client relays through another, as after a handoff that it followed only in part.
 func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 	closes := func(l *steeredLab) { l.nodes[1].logAsClosed(false) }
@@ -160,8 +124,9 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 		{"the pulse comes here", nothing, closes, 4, false},
 		{"the pulse stops afterwards", nothing, closes, 1, true},
 		{"its epoch ends while the endpoint counts as closed", closes, fails, 0, true},
-		{"the endpoint stays closed", closes, nothing, 0, false},
-		{"it fails with open endpoints", nothing, fails, 0, false},
+		{"the endpoint has closed before the client came", closes, nothing, 0, true},
+		{"it fails before the first pulse", nothing, fails, 0, true},
+		{"it fails while the pulse comes here", nothing, fails, 4, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {

@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// An unexpected HELLO from a new port shows that a client has restarted. The members of another root send one every few seconds.
+// An unexpected HELLO shows that a client has restarted. The members of another root send one every few seconds.
 func TestEarlyHelloResetsPartners(t *testing.T) {
 	for _, fromRoot := range []bool{false, true} {
 		inLab(t, func(o *packetpath.Options) { o.KeepWarm = 25 * time.Second }, func(l *lab) {
@@ -30,12 +30,6 @@ func TestEarlyHelloResetsPartners(t *testing.T) {
 			partner.reports()
 
 			sender.hello(nil)
-			if reported, _ := partner.reports(); len(reported) != 0 {
-				l.Errorf("after a HELLO from the known port, the partner gets %d HELLOs", len(reported))
-			}
-
-			sender.hello(nil)
-			sender.from("192.0.2.8:40001").hello(nil)
 			if reported, _ := partner.reports(); (len(reported) == 0) != fromRoot {
 				l.Errorf("after a HELLO from a root (%t), the partner gets %d HELLOs", fromRoot, len(reported))
 			}
@@ -110,24 +104,23 @@ func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
 	})
 }
 
-// A client may restart without a HELLO to the member that knows its partners.
-func TestPartnersAreResetWhenKeepalivesStop(t *testing.T) {
-	for reason, goOn := range map[string]func(*steeredLab, *probedClient){
-		"peer_silent": func(*steeredLab, *probedClient) { time.Sleep(10 * time.Second) },
-		"peer_moved": func(l *steeredLab, device *probedClient) {
-			device.at = l.nodes[1]
-			started(device.client).liveWithPulse(10 * time.Second)
-		},
-	} {
+// A client may restart without a HELLO to the member that knows its partners. One that has only fallen silent has no new endpoints yet.
+func TestPartnersAreResetWhenADeviceReturnsElsewhere(t *testing.T) {
+	for _, returns := range []bool{false, true} {
 		inSteeredLab(t, func(l *steeredLab) {
 			device, partner := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000")).client
 			device.raw(frame(device.client, partner, 0))
 			device.reports()
 			device.liveWithPulse(15 * time.Second)
-			goOn(l, device)
-			hasReason := func(r admin.Reset) bool { return r.Reason == reason }
-			if resets := l.root.Resets(partner.ID.Address); !slices.ContainsFunc(resets, hasReason) {
-				t.Errorf("the partner has the resets %v, want one for %s", resets, reason)
+			if returns {
+				device.at = l.nodes[1]
+				started(device.client).liveWithPulse(10 * time.Second)
+			} else {
+				time.Sleep(10 * time.Second)
+			}
+			isForRestart := func(r admin.Reset) bool { return r.Reason == "peer_restarted" }
+			if resets := l.root.Resets(partner.ID.Address); slices.ContainsFunc(resets, isForRestart) != returns || !returns && len(resets) > 0 {
+				t.Errorf("the device returns: %t; its partner has the resets %v", returns, resets)
 			}
 		})
 	}

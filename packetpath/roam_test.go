@@ -83,16 +83,20 @@ func TestThePartnerOfAPeerThatRoamsIsResetAndIntroduced(t *testing.T) {
 		inCluster(t, members, nil, func(l *lab) {
 			a, b := l.partners()
 			moved := a.roam("198.51.100.7:40000")
-			external, introduced := b.reports()
-			if want := []netip.AddrPort{netip.AddrPortFrom(b.at.V4.Addr(), 0), b.addr}; !slices.Equal(external, want) {
+			external, _ := b.reports()
+			want := []netip.AddrPort{netip.AddrPortFrom(b.at.V4.Addr(), 0), netip.AddrPortFrom(b.at.V6.Addr(), 0), b.addr}
+			if !slices.Equal(external, want) {
 				l.Errorf("%d members: the partner's HELLOs report %v, want %v", members, external, want)
 			}
-			if !slices.Equal(introduced, []netip.AddrPort{moved.addr}) {
-				l.Errorf("%d members: the partner is introduced to %v, want %v once", members, introduced, moved.addr)
+			if external, _ = moved.reports(); len(external) == 0 || external[len(external)-1] != moved.addr {
+				l.Errorf("%d members: the peer's HELLOs report %v", members, external)
 			}
-			external, introduced = moved.reports()
-			if len(external) == 0 || external[len(external)-1] != moved.addr || !slices.Equal(introduced, []netip.AddrPort{b.addr}) {
-				l.Errorf("%d members: the peer's HELLOs report %v, and it is introduced to %v", members, external, introduced)
+
+			b.raw(frame(b, moved, 0)) // after the reset it relays
+			for c, want := range map[*client]netip.AddrPort{b: moved.addr, moved: b.addr} {
+				if _, introduced := c.reports(); !slices.Equal(introduced, []netip.AddrPort{want}) {
+					l.Errorf("%d members: %v is introduced to %v, want %v once", members, c.addr, introduced, want)
+				}
 			}
 		})
 	}
@@ -103,15 +107,15 @@ func TestAResetIsRepeatedUntilItIsAnswered(t *testing.T) {
 		a, b := l.partners()
 		a.roam("198.51.100.7:40000")
 		time.Sleep(time.Minute)
-		if hellos := b.ignoredHellos(); hellos != 6 {
-			l.Errorf("a silent partner got %d HELLOs, want three pairs", hellos)
+		if hellos := b.ignoredHellos(); hellos != 0 {
+			l.Errorf("a silent partner got %d HELLOs, want only ECHOs", hellos)
 		}
 		for range 6 { // it is back, and still has its dead path
 			b.send(b.Packet(vl1.VerbNop))
 			b.reports()
 		}
 		if resets := l.nodes[0].Root.Resets(b.ID.Address); len(resets) != 2 || resets[0].Reason != "peer_roamed" || !resets[0].Sent {
-			l.Errorf("after its return the partner has had the resets %+v, want the first one and one more", resets)
+			l.Errorf("after its return the partner has had the resets %+v, want one without an answer, and then one that was sent", resets)
 		}
 	})
 }
@@ -125,7 +129,7 @@ func TestAPeerCannotResetItsPartnerAllTheTime(t *testing.T) {
 			external, _ := b.reports()
 			hellos += len(external)
 		}
-		if resets, most := hellos/2, 4+int(time.Since(began)/(30*time.Second)); resets < 4 || resets > most {
+		if resets, most := hellos/hellosOfAReset, 4+int(time.Since(began)/(30*time.Second)); resets < 4 || resets > most {
 			l.Errorf("%d resets in %v, want 4 to %d", resets, time.Since(began), most)
 		}
 	})

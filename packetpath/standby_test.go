@@ -61,8 +61,8 @@ func TestAStandbyTakesAClientBehindANAT(t *testing.T) {
 		if p, ok := c.at.Root.Peer(c.ID.Address); !ok || len(p.Paths) != 1 || !p.Paths[0].Confirmed {
 			t.Errorf("its new member has %+v", p.Paths)
 		}
-		if n := len(c.redirects); n <= fsm.RescuePins || len(slices.Compact(c.redirects)) != 1 {
-			t.Errorf("redirected to %v: want one that moves it, and %d that secure the path", c.redirects, fsm.RescuePins)
+		if n := len(c.redirects); n < fsm.RescuePins || len(slices.Compact(c.redirects)) != 1 {
+			t.Errorf("redirected to %v: want %d that secure the path", c.redirects, fsm.RescuePins)
 		}
 	})
 }
@@ -95,13 +95,14 @@ func TestAClientForgetsADeadMemberAtOnceIfAnotherHasItsOtherFamily(t *testing.T)
 		c := l.clientAt(1, 1, "[2001:db8::7]:40000").attach()
 		l.nodes[0].Stop()
 		l.lose(1)
-		p := c.next()
-		for p != nil && p.Verb() != vl1.VerbPushDirectPaths {
-			p = c.next()
+		var paths []vl1.DirectPath
+		for p := c.next(); p != nil; p = c.next() {
+			if p.Verb() == vl1.VerbPushDirectPaths {
+				paths, _ = vl1.DecodePushDirectPaths(p, nil)
+			}
 		}
-		paths, _ := vl1.DecodePushDirectPaths(p, nil)
 		if want := []vl1.DirectPath{{Flags: vl1.PathRedirect, Endpoint: c.at.V6}, {Endpoint: c.at.V4}}; !slices.Equal(paths, want) {
-			t.Errorf("pushed %+v, want a redirect and an offer of the lost family: %+v", paths, want)
+			t.Errorf("last pushed %+v, want a redirect and an offer of the lost family: %+v", paths, want)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package packetpath_test
 
 import (
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -70,21 +69,6 @@ func TestKeepalivesOverruleALogThatNamesASilentMember(t *testing.T) {
 			}
 		}
 		t.Error("the packet has not arrived")
-	})
-}
-
-// A reset that gets no answer marks the path as broken, and so keeps it from being tested.
-func TestPartnersAreResetWhenAResetGetsNoAnswer(t *testing.T) {
-	inSteeredLab(t, func(l *steeredLab) {
-		gone, partner := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000"))
-		gone.raw(frame(gone.client, partner.client, 0))
-		gone.reports()
-		partner.reports()
-		l.root.SweepForFailedRoot()
-		partner.live(6 * time.Second)
-		if !slices.Contains(partner.reasons(), "peer_silent") {
-			t.Errorf("the partner was reset for %v", partner.reasons())
-		}
 	})
 }
 

@@ -69,8 +69,9 @@ func (fs *Failures) Concerning(r *Record, isOldClient, isWithdrawn bool, now int
 		}
 		// A device that has left a withdrawn member since then was meant to.
 		mayRelayElsewhere := !r.RelaysHere(now) && !(isWithdrawn && now-since > f.ms-timing.KeepaliveOverdue)
+		hasTurnedAway := r.has(flagRegular) && since < timing.Alive
 		concerns := [ScopeCount]bool{
-			FormerUsers: r.HasFormer(f.member) || mayRelayElsewhere && r.has(flagRegular) && since < timing.Alive,
+			FormerUsers: r.HasFormer(f.member) || mayRelayElsewhere && (hasTurnedAway || r.hadJustCome(f.ms)),
 			OldClients:  isOldClient,
 			Unattached:  mayRelayElsewhere,
 			AllDevices:  !isWithdrawn || !r.RelaysHere(now),

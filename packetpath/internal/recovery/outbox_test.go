@@ -16,7 +16,7 @@ func TestOutboxLosesNoSign(t *testing.T) {
 		missing, copies := map[addressedSign]bool{}, map[string]int{}
 		for now := int64(start); now < start+1_000 || !o.IsIdle(); now += 100 {
 			for i := random.IntN(600); i > 0 && now < start+1_000; i-- {
-				sign := Sign{vl1.Address(random.Uint32()), Reason(random.IntN(int(reasonCount))), random.IntN(2) == 0}
+				sign := Sign{vl1.Address(random.Uint32()), Reason(random.IntN(int(reasonCount))), random.IntN(2) == 0, random.IntN(2) == 0}
 				to := table.MemberID(1 + random.IntN(3))
 				o.Add(to, sign)
 				missing[addressedSign{to, sign}] = true
@@ -60,7 +60,7 @@ func TestOutboxGivesUpOnADeadMember(t *testing.T) {
 }
 
 func FuzzSigns(f *testing.F) {
-	f.Add(Sign{7, PathBroken, true}.appendTo(make([]byte, idLen)))
+	f.Add(Sign{Device: 7, Reason: PathBroken, IsIPv6: true}.appendTo(make([]byte, idLen)))
 	f.Add([]byte{0, 0, 0, 1, 1, 2, 3, 4, 5, 0x7f, 9})
 	f.Fuzz(func(t *testing.T, body []byte) {
 		signs, again := slices.Collect(Signs(body)), make([]byte, idLen)
@@ -72,4 +72,12 @@ func FuzzSigns(f *testing.F) {
 			t.Errorf("%x gives %v, and the receipt %x", body, signs, Receipt(body))
 		}
 	})
+}
+
+// A member of another version may have reasons that this one lacks.
+func TestAnUnknownReasonIsStillAReset(t *testing.T) {
+	got := decodeSign(append(vl1.Address(7).Append(nil), 16))
+	if want := (Sign{Device: 7, Reason: HubChanged, IsPassedOn: true}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
 }

@@ -2,52 +2,55 @@ package recovery
 
 import (
 	"math/rand/v2"
-	"slices"
 	"testing"
 )
 
-// The model is a list in the order of arrival, without repetitions.
+// The model of a lane is a list in the order of arrival. The values are the times at which they were added.
 func TestQueueAgainstModel(t *testing.T) {
-	type sign struct {
-		device int
-		reason Reason
-	}
 	for seed := range uint64(20) {
-		random := rand.New(rand.NewPCG(seed, 0))
-		records, q := make([]Record, 1+random.IntN(50)), NewQueue[int]()
-		var model []sign
-		for step := range 2000 {
-			if isFilling := step/250%2 == 0; (random.IntN(4) > 0) == isFilling {
-				s := sign{random.IntN(len(records)), Reason(random.IntN(int(reasonCount)))}
-				q.Add(&records[s.device], s.device, s.reason)
-				if !slices.Contains(model, s) {
-					model = append(model, s)
+		random, q := rand.New(rand.NewPCG(seed, 0)), NewQueue[int64]()
+		var model [LaneCount][]int64
+		for now := int64(start); now < start+20*Promise; now += 100 {
+			l := Lane(random.IntN(int(LaneCount)))
+			if isFilling := now/(2*Promise)%2 == 0; (random.IntN(4) > 0) == isFilling {
+				q.Add(l, now, now)
+				model[l] = append(model[l], now)
+			} else if len(model[l]) > 0 {
+				if got := q.Take(l); got != model[l][0] {
+					t.Fatalf("seed %d: took %d from lane %d, want %d", seed, got, l, model[l][0])
 				}
-				continue
+				model[l] = model[l][1:]
 			}
-			least, want := Urgency(random.IntN(int(urgencyCount))), -1
-			for urgency := Unserved; urgency <= least && want < 0; urgency++ {
-				want = slices.IndexFunc(model, func(s sign) bool { return s.reason.Rule().Urgency == urgency })
-			}
-			e, ok := q.Take(least)
-			if ok != (want >= 0) || (ok && model[want] != sign{e.Target, e.Reason}) || (!ok && q.Len() != len(model)) {
-				t.Fatalf("seed %d, step %d: got %v of device %d (%t), want entry %d of %v", seed, step, e.Reason, e.Target, ok, want, model)
-			}
-			if ok {
-				model = slices.Delete(model, want, want+1)
+
+			overdue, longest := overdueIn(model[:], now)
+			if n, ms := q.Overdue(now); n != overdue || ms != longest || q.Len(l) != len(model[l]) {
+				t.Fatalf("seed %d: %d are overdue, for up to %d ms, and lane %d has %d; want %d, %d and %d",
+					seed, n, ms, l, q.Len(l), overdue, longest, len(model[l]))
 			}
 		}
 	}
 }
 
-func TestQueueDropsNothing(t *testing.T) {
-	records, q := make([]Record, 50*laneSize), NewQueue[int]()
-	for i := range records {
-		q.Add(&records[i], i, FormerMemberFailed)
+func overdueIn(lanes [][]int64, now int64) (n int, longest int64) {
+	for _, lane := range lanes {
+		for _, added := range lane {
+			if now-added > Promise {
+				n, longest = n+1, max(longest, now-added)
+			}
+		}
 	}
-	for i := range records {
-		if e, ok := q.Take(Unserved); !ok || e.Target != i {
-			t.Fatalf("entry %d is device %d (%t)", i, e.Target, ok)
+	return n, longest
+}
+
+func TestQueueDropsNothing(t *testing.T) {
+	const values = 50 * laneSize
+	q := NewQueue[int]()
+	for i := range values {
+		q.Add(Unserved, i, start)
+	}
+	for i := range values {
+		if got := q.Take(Unserved); got != i {
+			t.Fatalf("value %d is %d", i, got)
 		}
 	}
 	if size := cap(q.lanes[Unserved].entries); size > laneSize {
@@ -56,32 +59,12 @@ func TestQueueDropsNothing(t *testing.T) {
 }
 
 func TestQueueAllocatesNothing(t *testing.T) {
-	var r Record
 	q := NewQueue[int]()
 	addAndTake := func() {
-		q.Add(&r, 0, PeerRestarted)
-		q.Take(Precaution)
+		q.Add(DirectPath, 0, start)
+		q.Take(DirectPath)
 	}
 	if n := testing.AllocsPerRun(2*laneSize, addAndTake); n != 0 {
 		t.Errorf("%v allocations", n)
-	}
-}
-
-func TestWidestSweepIncludesTheOthers(t *testing.T) {
-	for _, c := range []struct {
-		waiting, running Set
-		want             Reason
-	}{
-		{RootMemberFailed.Set(), 0, RootMemberFailed},
-		{RootMemberFailed.Set() | RootFailed.Set(), 0, RootFailed},
-		{EndpointClosed.Set(), MemberBack.Set(), MemberBack},
-	} {
-		q := NewQueue[int]()
-		for r := range c.waiting.Each {
-			q.AddSweep(r)
-		}
-		if got := q.TakeSweep(c.running); got != c.want || q.HasSweep() {
-			t.Errorf("of %b and %b: %v, want %v and no further one", c.waiting, c.running, got, c.want)
-		}
 	}
 }

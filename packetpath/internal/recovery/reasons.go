@@ -35,7 +35,7 @@ type Scope uint8
 // The scopes.
 const (
 	OneDevice   Scope = iota // the reason is no failure
-	FormerUsers              // those that have come from the failed member without a handoff, or whose keepalives have stopped
+	FormerUsers              // those that have come from the failed member without a handoff, or whose keepalives have just stopped or are yet to begin
 	OldClients               // those before 1.10.3, which use any member
 	Unattached               // those whose keepalives do not come here, so they may relay through another member or root
 	AllDevices

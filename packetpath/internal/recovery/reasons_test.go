@@ -1,41 +1,31 @@
 package recovery
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
 func TestEachReasonHasARule(t *testing.T) {
-	names := map[string]bool{}
+	names, numbers := map[string]bool{}, map[byte]bool{}
 	for r := range All.Each {
 		rule := r.Rule()
-		if rule.Name == "" || rule.Sign == "" || names[rule.Name] {
-			t.Errorf("reason %d lacks its own name, or its sign: %+v", r, rule)
+		if rule.Name == "" || rule.Sign == "" || names[rule.Name] || numbers[rule.number] {
+			t.Errorf("reason %d lacks its sign, or its own name and number: %+v", r, rule)
 		}
-		names[rule.Name] = true
-	}
-	if got := ReasonOf(byte(reasonCount)); got != PassedOn {
-		t.Errorf("the reason of a later version becomes %v, want %v", got, PassedOn)
+		if isFailure := rule.Scope != OneDevice; isFailure != OfFailures.Has(r) {
+			t.Errorf("%v has the scope %d, which does not fit its place among the reasons", r, rule.Scope)
+		}
+		names[rule.Name], numbers[rule.number] = true, true
 	}
 }
 
 // TestManual compares the manual's table with the rules; UPDATE_DOCS=1 rewrites it.
 func TestManual(t *testing.T) {
-	actors := map[Actor]string{ItsMember: "its member", ItsSuccessor: "its standby or successor", AnyMember: "the member with that path"}
-	methods := map[Method]string{AskFirst: "asks first", AtOnce: "at once", Offer: "offer"}
-	scopes := map[Scope]string{OldClients: "; a sweep of old clients", Unattached: "; a sweep of devices without keepalives", AllDevices: "; a sweep of all"}
-	ends := map[bool]string{true: "an answer", false: fmt.Sprintf("an answer, or %d tries", tries)}
-	rows := [][]string{{"reason", "sign", "who acts", "how", "how often", "ends with"}}
+	lanes := map[Lane]string{Unserved: "first", DirectPath: "second", Network: "third", Precaution: "last"}
+	rows := [][]string{{"reason", "sign", "queue"}}
 	for r := range All.Each {
-		rule, often := r.Rule(), "each sign"
-		if rule.Limit != NoLimit {
-			rate, burst := rule.Limit.Rate()
-			often = fmt.Sprintf("%d times, then every %.0f s", burst, 1/rate)
-		}
-		cells := []string{"`" + rule.Name + "`", rule.Sign, actors[rule.Actor], methods[rule.Method] + scopes[rule.Scope], often, ends[rule.IsOwed]}
-		rows = append(rows, cells)
+		rows = append(rows, []string{"`" + r.String() + "`", r.Rule().Sign, lanes[r.Rule().Lane]})
 	}
-	testenv.CheckTable(t, "internals/reachability.md", "packetpath/internal/reset/reasons.go", rows)
+	testenv.CheckTable(t, "internals/reachability.md", "packetpath/internal/recovery/reasons.go", rows)
 }

@@ -120,6 +120,12 @@ func (r *Record) NoteHello(now int64) (hasRestarted bool) {
 	return since >= sameHello && !isDue && !wasAway
 }
 
+// hadJustCome reports whether the first keepalive after a HELLO or a call was still to come at a time. Only that shows where it relays.
+func (r *Record) hadJustCome(ms int64) bool {
+	isJust := func(since int64) bool { return since >= 0 && since < timing.KeepaliveOverdue+timing.Second }
+	return isJust(ms-r.HelloMs()) || isJust(r.SinceCalled(ms))
+}
+
 // HelloMs returns the time of the last HELLO without a cause.
 func (r *Record) HelloMs() int64 { return int64(r.hello.Load()) * timing.Second }
 

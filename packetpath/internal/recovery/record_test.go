@@ -25,44 +25,30 @@ func TestSinceKeepalive(t *testing.T) {
 
 func TestWhichHelloIsARestart(t *testing.T) {
 	for since, want := range map[time.Duration]bool{
-		0:                         false, // from another socket
-		1900 * time.Millisecond:   false, // the same, and the time was rounded down
-		3 * time.Second:           true,
-		215 * time.Second:         true,
-		225 * time.Second:         false,
-		250 * time.Second:         false, // lowBandwidthMode
-		5 * time.Minute:           true,  // the regular one went to another member
-		50 * 365 * 24 * time.Hour: true,  // there never was one
+		0:                       false, // from another socket
+		1900 * time.Millisecond: false, // the same, and the time was rounded down
+		3 * time.Second:         true,
+		215 * time.Second:       true,
+		225 * time.Second:       false,
+		250 * time.Second:       false, // lowBandwidthMode
+		5 * time.Minute:         true,  // the regular one went to another member
+		time.Hour:               false, // its peers have dropped their paths to it
 	} {
 		var r Record
 		r.SetHelloMs(start)
-		if got := r.NoteHello(true, start+since.Milliseconds()); got != want {
-			t.Errorf("a HELLO from a new port, %v after the last one: restart is %t, want %t", since, got, want)
+		if got := r.NoteHello(start + since.Milliseconds()); got != want {
+			t.Errorf("a HELLO %v after the last one: restart is %t, want %t", since, got, want)
 		}
 	}
 }
 
-func TestCopiesOfAHelloCountOnce(t *testing.T) {
+func TestAHelloAfterACallIsNoRestart(t *testing.T) {
 	var r Record
-	for i, c := range []struct{ hasNewPort, want bool }{{false, false}, {true, true}, {true, false}} {
-		if got := r.NoteHello(c.hasNewPort, start+int64(i)); got != c.want {
-			t.Errorf("copy %d: restart is %t, want %t", i, got, c.want)
-		}
-	}
-	r.NoteCalled(start + 60_000)
-	if r.NoteHello(true, start+60_100) {
+	r.NoteCalled(start)
+	if r.NoteHello(start + 100) {
 		t.Error("the HELLO after a redirect counts as a restart")
 	}
-}
-
-func TestSparedDeviceIsOwedAResetWhenItTurnsAway(t *testing.T) {
-	var r Record
-	r.NoteKeepalive(false, start)
-	r.Note(RootFailed, Spare)
-	if owed := r.Owed(start + KeepaliveOverdue); owed != 0 {
-		t.Errorf("%b is owed while the keepalives come", owed)
-	}
-	if owed := r.Owed(start + KeepaliveOverdue + 1); owed != TurnedAway.Set() {
-		t.Errorf("%b is owed after they have stopped, want %v", owed, TurnedAway)
+	if !r.NoteHello(start + 5_000) {
+		t.Error("a later one does not")
 	}
 }
