@@ -6,34 +6,50 @@
 //
 // # Files
 //
-//	root.go       options, sockets, goroutines              steering.go   compiles and explains the steering rules
-//	worker.go     from a datagram to its answer             measure.go    round trips
-//	session.go    the state of a peer, and its paths        handoff.go    moves peers to other members
-//	attach.go     HELLO, and which member has a peer        failover.go   takes the peers of failed members
-//	newcomers.go  key agreement, validation of identities   standby.go    keeps NATs open for a failover
-//	answers.go    WHOIS and ECHO                            reconnect.go  contacts former peers after a restart
-//	relay.go      relays, introductions, member messages    ports.go      members with several UDP ports
-//	multicast.go  subscriptions                             tcp.go        clients whose UDP is blocked
-//	planet.go     sends new planets                         express.go    relays in the kernel
-//	maintain.go   periodic work for all sessions            networks.go   packets from and to controllers
-//	limits.go     rate limits                               hosted.go     controllers with their own identity
-//	access.go     devices that may not use the root         frames.go     packets from and to services
-//	stats.go      counters and rates                        roam.go       peers that change their address
-//	partners.go   introduces them to their partners again   reset.go      makes a client test its direct paths
-//	upstream.go   packets from and to a foreign planet      otherroots.go probes the other roots
-//	moon.go       relays for devices of that planet         capacity.go   keeps room for own devices
-//	takeover.go   takes the clients of a failed root        detour.go     packets whose usual way is in doubt
-//	keepalive.go  finds clients whose path has broken       reopen.go     opens a NAT through another root
-//	requests.go   asks for the test of a path               surroundings.go  which members and roots are heard
-//	predict.go    predicts the ports of NATs that count     predict_probe.go measures a NAT
-//	budget.go     limits addresses that have not answered   otherroots_verdict.go, otherroots_witnesses.go  judge the other roots
-//	load.go       how this member keeps up                  census.go     counts sessions, and the lack of standbys
-//	bundles.go    packs messages for other members          handoff_manager.go, handoff_steps.go  carry out handoffs
-//	latency.go    claims and corrects long round trips      sweep.go      resets all clients of this member
-//	restart.go    notices that a client has restarted       hubs.go       resets all users of a gateway or server
-//	failover_share.go, failover_redirect.go, failover_pin.go  the three steps of a failover
-//	failover_successor.go  which member takes a peer        standby_parked.go  standbys without a session
-//	address_table.go, session_table.go  find a session      multicast_likes.go, multicast_table.go  pass on and keep subscriptions
+// The package itself answers and relays:
+//
+//	root.go          options, sockets, goroutines           relay.go         relays, introductions, messages of members
+//	worker.go        from a datagram to its answer          relay_meter.go   whose packets are relayed
+//	attach.go        HELLO                                  express.go       relays in the kernel
+//	newcomers.go     key agreement, new identities          detour.go        packets whose usual way is in doubt
+//	answers.go       WHOIS and ECHO                         tcp.go           clients whose UDP is blocked
+//	keepalive.go     the request of every 5 s               upstream.go      packets from and to a foreign planet
+//	planet.go        sends new planets                      moon.go          relays for devices of that planet
+//	access.go        devices that may not use the root      questions.go     questions of other roots
+//	capacity.go      keeps room for own devices             prefetch.go      loads the sessions of a batch
+//
+// It keeps its sessions, and watches its surroundings:
+//
+//	maintain.go      periodic work for all sessions         surroundings.go  which members and roots are heard
+//	record_check.go  compares sessions with the log         latency.go       claims and corrects long round trips
+//	retired.go       moves clients off former endpoints     rollcall.go      whether clients reach the endpoints
+//	inherit.go       sessions of the previous process       load.go          how this member keeps up
+//	known_peers.go   peers of a root that it replaces       stats.go         counters and rates
+//
+// Other packages use it through these:
+//
+//	networks.go      packets from and to controllers        frames.go        packets from and to services
+//	hosted.go        controllers with their own identity    gateways.go      probes of gateways
+//	revocations.go   credentials on all paths of a device   watch.go         follows one device
+//	steering.go      steering and drains                    recovery.go      failovers and resets
+//
+// # Internal packages
+//
+// These have a job of their own:
+//
+//	handoff     attaches, measures and moves peers          recovery    decides how a device is brought back
+//	standby     keeps NATs open for a failover              repair      gathers the facts for that, and sends the packets
+//	otherroots  judges the other roots                      predict     predicts the ports of NATs that count
+//	multicast   keeps subscriptions, and answers for them   nat         the decisions of predict
+//
+// They build on these:
+//
+//	core        shared state, and a worker that sends       placement   which member should have a peer, by the log
+//	session     the key, paths and partners of a peer       timing      the client's timers, and those that follow
+//	limiter     rate limits                                 pace        shares spare capacity among large jobs
+//	stats       counters                                    bundle      packs messages for other members
+//
+// The packages netfile, reach and why serve virtual networks, and logtest serves tests.
 //
 // # Goroutines
 //
@@ -41,8 +57,9 @@
 //
 //   - a reader for each socket. It reads a batch, answers and relays all packets of it, and then decides where the peers of the batch should be;
 //   - workers for packets that are too expensive for a reader, with one queue for known peers and one for unknown peers;
-//   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, follows peers that roam,
-//     sends resets, and watches the other roots;
+//   - one maintenance loop. It keeps paths open, removes silent sessions, collects round trips, and watches the other members
+//     and roots;
+//   - one repair loop. It tests paths, calls the devices of failed members, and sends resets;
 //   - one predictor of ports, with a reader for each port that it has open;
 //   - one handoff manager, if there are other members.
 //
@@ -51,8 +68,8 @@
 // # Shared state
 //
 // Workers find a session without a lock. A packet on a known path writes only atomics. The mutex of the session is for adding, confirming and
-// removing paths. [session] and [addressTable] document which goroutine writes each field. The compiled steering rules and the set of peers to measure are
-// immutable values behind atomic pointers.
+// removing paths. Package session documents which goroutine writes each field. The compiled steering rules and the set of peers to measure
+// are immutable values behind atomic pointers.
 //
 // # Invariants
 //
