@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/standby"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -220,7 +221,7 @@ func (w *worker) keepWarm(s *session.Session) {
 		return
 	}
 	w.ExcuseMissedEcho(best)
-	if w.Cold(s, best) {
+	if w.Cold(s, best) && !w.keepsItselfWarm(s, best) {
 		if _, ok := w.Elsewhere(s.ID.Address, s); !ok && !w.lostToOtherMember(s, best) {
 			w.warm(s, best)
 		}
@@ -234,6 +235,13 @@ func (w *worker) keepWarm(s *session.Session) {
 	if w.Cold(s, at) && w.AttachedHere(s, v6) {
 		w.warm(s, at)
 	}
+}
+
+// keepsItselfWarm reports whether a client in low-bandwidth mode will send on a path about as soon as an ECHO would be due.
+func (w *worker) keepsItselfWarm(s *session.Session, at *session.Path) bool {
+	isOftenEnough := w.KeepWarm.Milliseconds() >= timing.SlowTick && !s.IsHurried(w.Now)
+	isDue := s.Recovery.IsSlow() && s.Recovery.KeepaliveIsIPv6() == at.IsIPv6() && w.Now-at.Heard.Load() <= timing.SlowTick+timing.SameKeepalive
+	return isOftenEnough && isDue && at.Missed.Load() == 0
 }
 
 // lostToOtherMember reports whether the log has kept a client at another member, which works, although this one has reported it too.

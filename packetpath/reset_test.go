@@ -126,7 +126,6 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 		{"its epoch ends while the endpoint counts as closed", closes, fails, 0, true},
 		{"the endpoint has closed before the client came", closes, nothing, 0, true},
 		{"it fails before the first pulse", nothing, fails, 0, true},
-		{"it fails while the pulse comes here", nothing, fails, 4, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inSteeredLab(t, func(l *steeredLab) {

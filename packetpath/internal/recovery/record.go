@@ -29,6 +29,7 @@ type Record struct {
 const (
 	flagIPv6    = 1 << iota // the family of its last keepalive
 	flagRegular             // it sends keepalives, and not those of low-bandwidth mode
+	flagSlow                // it sends those of low-bandwidth mode
 	flagWatched             // the [Timer] has its next keepalive
 	flagAwaited             // its [State] waits for an answer
 	flagQueued              // the first of a flag for each [Lane]
@@ -60,13 +61,17 @@ func (r *Record) NoteKeepalive(v6 bool, now int64) {
 	since := r.SinceKeepalive(now)
 	r.keepalive.Store(uint32(now))
 	r.set(flagIPv6, v6)
-	r.set(flagRegular, !IsSlowTick(since))
+	isSlow := isSlowTick(since) || r.has(flagSlow) && isSlowTick(since/2) // a HELLO has taken the place of one, or one was lost
+	r.set(flagSlow, isSlow)
+	r.set(flagRegular, !isSlow)
 }
 
-// IsSlowTick reports whether the time between two keepalives is that of low-bandwidth mode.
-func IsSlowTick(since int64) bool {
+func isSlowTick(since int64) bool {
 	return since >= timing.SlowTick-timing.SameKeepalive && since <= timing.SlowTick+timing.SameKeepalive
 }
+
+// IsSlow reports whether the client is in low-bandwidth mode.
+func (r *Record) IsSlow() bool { return r.has(flagSlow) }
 
 // CountAsKeepalive records the time of the regular HELLO, which takes the place of a keepalive.
 func (r *Record) CountAsKeepalive(ms int64) { r.keepalive.Store(uint32(ms)) }
@@ -122,7 +127,7 @@ func (r *Record) NoteHello(now int64) (hasRestarted bool) {
 
 // hadJustCome reports whether the first keepalive after a HELLO or a call was still to come at a time. Only that shows where it relays.
 func (r *Record) hadJustCome(ms int64) bool {
-	isJust := func(since int64) bool { return since >= 0 && since < timing.KeepaliveOverdue+timing.Second }
+	isJust := func(since int64) bool { return since >= 0 && since < 2*timing.KeepaliveOverdue } // one may be lost
 	return isJust(ms-r.HelloMs()) || isJust(r.SinceCalled(ms))
 }
 

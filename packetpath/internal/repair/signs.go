@@ -145,9 +145,10 @@ func (w *Worker) noteRoam(s *session.Session, at *session.Path) {
 }
 
 // Meet adds the receiver of a relayed packet to the partners of the sender. If the sender has just roamed, a new partner may be one that
-// was not in the list, and has a dead path.
+// was not in the list, and has a dead path. After more partners than the list holds, the reset of the network stands in: a device must not
+// cause resets without end.
 func (w *Worker) Meet(s *session.Session, partner vl1.Address) {
-	if s.AddPartner(partner) && s.RoamedWithin(findPartnersFor, w.Now) {
+	if s.AddPartner(partner) && s.RoamedWithin(findPartnersFor, w.Now) && !s.HasManyPartners() {
 		w.Report(recovery.PeerRoamed, partner)
 	}
 }
