@@ -229,6 +229,7 @@ func TestClientWithAPathToAFailedMemberIsReset(t *testing.T) {
 		both.at = l.nodes[0]
 		started(both.client)
 		other := started(l.clientAt(0, 2, "192.0.2.8:40000"))
+		time.Sleep(12 * time.Second) // one that has just come may use any member
 		if member := both.memberInLog(); member != 1 {
 			t.Fatalf("the log has the client at member %d", member)
 		}

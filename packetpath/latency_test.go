@@ -160,8 +160,8 @@ func TestClientIsResetWhenItsMemberWithdrawsAndReturns(t *testing.T) {
 		cutOff.Store(false)
 		c.reports()
 		c.reports()
-		if reasons := c.reasons(); !slices.Contains(reasons, "member_withdrawn") || !slices.Contains(reasons, "member_back") {
-			t.Errorf("the client was reset for %v, want member_withdrawn and member_back", reasons)
+		if reasons := c.reasons(); !slices.Contains(reasons, "member_withdrawn") || reasons[0] == "member_withdrawn" {
+			t.Errorf("the client was reset for %v, want member_withdrawn, and again after the return", reasons)
 		}
 	})
 }

@@ -246,7 +246,7 @@ func TestAStandbyLearnsTheNewAddressWhileItMeasuresThePeer(t *testing.T) {
 		moved.live(4 * time.Second)
 		l.nodes[0].Stop()
 		l.lose(1)
-		if moved.live(time.Second); len(moved.redirects) == 0 {
+		if moved.live(2 * time.Second); len(moved.redirects) == 0 { // it ignores the offer that comes first
 			t.Error("the new address got no redirect from the standby")
 		}
 	})

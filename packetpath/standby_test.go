@@ -47,7 +47,7 @@ func TestAStandbyTakesAClientBehindANAT(t *testing.T) {
 		}
 		l.nodes[0].Stop()
 		l.lose(1)
-		c.live(time.Second)
+		c.live(2 * time.Second) // it ignores the offer that comes first
 		if len(c.redirects) == 0 {
 			t.Fatal("no redirect")
 		}

@@ -61,6 +61,9 @@ func (w *Worker) NoteAnswer(s *session.Session) {
 
 // NoteHello handles a direct HELLO. A client that has restarted has other ports, and its router may have restarted, too.
 func (w *Worker) NoteHello(s *session.Session, at *session.Path) {
+	if member := w.MemberOf(s.ID.Address, at.IsIPv6()); member != 0 && member != w.Member {
+		s.Recovery.NoteCalled(w.Now) // that member may have sent it here. If not, it gets to [Worker.NoteLeft]
+	}
 	isNew := s.BestFor(at.Addr.Addr()).Load() == nil
 	if s.Recovery.NoteHello(w.Now) && s.Settled() && w.TestsPaths() && (!isNew || w.wasHereBefore(s, at.IsIPv6())) {
 		w.announce(recovery.PeerRestarted, s)

@@ -92,10 +92,11 @@ func Limits() []Limit {
 			applies: (*outage).followsRestartAtHello, measure: (*outage).whileDirectPathsAreDead,
 		},
 		{
-			Name:      "restart-with-lost-partners",
-			Situation: "in a network of more than 64 devices, a client that is no hub restarts, and its member has restarted since it met a peer",
-			Effect:    "that peer may use a dead direct path for 19 s, or for four minutes if the client's router has restarted, too",
-			applies:   (*outage).followsRestartWithLostPartners, measure: (*outage).whileDirectPathsAreDead,
+			Name: "restart-with-lost-partners",
+			Situation: "in a network of more than 64 devices, a client restarts that is no gateway, bridge or watched device, " +
+				"and its member has restarted since it met a peer",
+			Effect:  "that peer may use a dead direct path for 19 s, or for four minutes if the client's router has restarted, too",
+			applies: (*outage).followsRestartWithLostPartners, measure: (*outage).whileDirectPathsAreDead,
 		},
 		{
 			Name: "tcp-wake-on-old-linux", Situation: "a device on the TCP relay wakes from sleep, and its member runs Linux before 6.15",
