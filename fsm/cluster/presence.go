@@ -98,6 +98,7 @@ type presence struct {
 	Stale     bool     `json:"stale,omitempty"`
 	Addresses []string `json:"addresses"` // where it may be reached, the best first
 	Committed uint64   `json:"committed"`
+	Alone     bool     `json:"alone,omitempty"` // it has had no leader for a while, so its address must be tried again
 }
 
 // remembered is the answer to a report: what the other member has stored about the caller.
@@ -182,10 +183,11 @@ func (p *Presence) handleReport(ctx context.Context, id table.MemberID, q *prese
 	p.mu.Unlock()
 	a := remembered{Confirmed: k.Confirmed}
 	adopt := k.Run == q.Run
-	if adopt && slices.Contains(q.Addresses, k.Address) {
-		a.Address = k.Address
-	} else {
+	switch {
+	case !adopt || !slices.Contains(q.Addresses, k.Address):
 		a, adopt = p.callBack(ctx, id, q, &k)
+	case !q.Alone || p.answersAt(ctx, id, k.Address): // the address may be from before a change of its firewall
+		a.Address = k.Address
 	}
 	if a.Address != "" && adopt {
 		p.found(id, a.Address)
@@ -215,6 +217,13 @@ func (p *Presence) handleReport(ctx context.Context, id table.MemberID, q *prese
 		}
 	}
 	return a
+}
+
+func (p *Presence) answersAt(ctx context.Context, id table.MemberID, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, presenceEvery)
+	defer cancel()
+	_, err := callRun.askAt(ctx, p.calls, id, address, None{})
+	return err == nil
 }
 
 // callBack calls the possible addresses of a member, to find all processes that run as it. adopt reports that the caller's run wins.
@@ -298,7 +307,7 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 	if alone {
 		p.lookUpPeers(ctx, others)
 	}
-	p.askAll(ctx, others, &stats)
+	p.askAll(ctx, others, &stats, alone)
 	if ctx.Err() != nil {
 		return
 	}
@@ -318,7 +327,7 @@ func (p *Presence) report(ctx context.Context, began, led time.Time) {
 // reportTo calls some members, and reports whether all their answers are as usual.
 func (p *Presence) reportTo(ctx context.Context, some []table.MemberID, stats *replica.Stats) bool {
 	others := slices.DeleteFunc(p.others(), func(o *other) bool { return !slices.Contains(some, o.id) })
-	p.askAll(ctx, others, stats)
+	p.askAll(ctx, others, stats, false)
 	return p.areUsual(others, stats.LastIndex)
 }
 
@@ -339,11 +348,12 @@ func (p *Presence) runningStats() (stats replica.Stats, running bool) {
 	return stats, stats.Running && stats.State != "stopped"
 }
 
-func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.Stats) {
+func (p *Presence) askAll(ctx context.Context, others []*other, stats *replica.Stats, alone bool) {
 	addresses := p.network.candidates(p.view.State())
 	p.mu.Lock()
 	q := presence{Run: p.run, Active: p.active, Stale: p.stale, Addresses: addresses, Committed: min(stats.CommitIndex, stats.LastIndex)}
 	p.mu.Unlock()
+	q.Alone = alone
 	var wg sync.WaitGroup
 	for _, o := range others {
 		wg.Go(func() { p.ask(ctx, o, &q) })
@@ -356,7 +366,7 @@ func (p *Presence) reportStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, presenceEvery/2)
 	defer cancel()
 	if stats := p.log.replica.Stats(); stats.Running {
-		p.askAll(ctx, p.others(), &stats)
+		p.askAll(ctx, p.others(), &stats, false)
 	}
 }
 

@@ -272,7 +272,6 @@ func (p *clockPoll) wrong(moved time.Duration) clockErrors {
 
 // problems names the machines whose clock is wrong.
 func (k *timekeeper) problems() (all []problem.Problem) {
-	const fix = "turn on time synchronization there (timedatectl set-ntp true)"
 	clock, state := k.view.Clock(), k.view.State()
 	k.mu.Lock()
 	wrong := clockErrors{}
@@ -281,10 +280,17 @@ func (k *timekeeper) problems() (all []problem.Problem) {
 	delete(wrong, k.id)
 	if machine := clock.Machine(); !wasSet(machine) {
 		all = append(all, problem.ClockWrong.Newf(k.name,
-			"the clock of member %s was never set, it shows %d: %s", k.name, machine.UTC().Year(), fix))
+			"the clock of member %s was never set, it shows %d: %s", k.name, machine.UTC().Year(), clockFix))
 	} else if own := machine.Sub(clock.Now()); own.Abs() > clockWrong {
 		wrong[k.id] = own
 	}
+	return clockProblems(wrong, state, clock.Now(), all)
+}
+
+const clockFix = "turn on time synchronization there (timedatectl set-ntp true)"
+
+// clockProblems appends a problem for each wrong clock. If the cluster's date is what is wrong, and cannot go back, it returns only that.
+func clockProblems(wrong clockErrors, state *fsm.State, date time.Time, all []problem.Problem) []problem.Problem {
 	behind := 0
 	for _, id := range slices.Sorted(maps.Keys(wrong)) {
 		direction := "ahead of"
@@ -293,11 +299,11 @@ func (k *timekeeper) problems() (all []problem.Problem) {
 			behind++
 		}
 		name, by := state.MemberName(id), roughly(wrong[id].Abs())
-		all = append(all, problem.ClockWrong.Newf(name, "the clock of member %s is %s %s the cluster's time: %s", name, by, direction, fix))
+		all = append(all, problem.ClockWrong.Newf(name, "the clock of member %s is %s %s the cluster's time: %s", name, by, direction, clockFix))
 	}
 	if state.Feature() < fsm.ClockLevel && behind > len(state.Members)/2 {
 		const text = "the cluster's time, %s, is ahead of the members' clocks: if they are right, rootctl upgrade finalize corrects it"
-		return []problem.Problem{problem.ClusterTimeAhead.Newf("", text, clock.Now().UTC().Format(time.DateTime+"Z"))}
+		return []problem.Problem{problem.ClusterTimeAhead.Newf("", text, date.UTC().Format(time.DateTime+"Z"))}
 	}
 	return all
 }

@@ -1,10 +1,13 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/transport/problem"
 )
 
 // TestClockVerdict: only a majority moves the date, and no further than all of that majority agree.
@@ -36,6 +39,26 @@ func TestClockVerdict(t *testing.T) {
 		}
 		if by, decided := p.verdict(); by != c.want || decided != c.decided {
 			t.Errorf("%s: verdict() = %v, %v, want %v, %v", c.name, by, decided, c.want, c.decided)
+		}
+	}
+}
+
+func TestProblemsOfClocks(t *testing.T) {
+	twoBehind := clockErrors{1: -time.Hour, 2: -time.Hour}
+	for name, c := range map[string]struct {
+		level int
+		wrong clockErrors
+		want  []*problem.Kind
+	}{
+		"all are right":                {fsm.ClockLevel - 1, nil, nil},
+		"one is behind":                {fsm.ClockLevel - 1, clockErrors{1: -time.Hour}, []*problem.Kind{problem.ClockWrong}},
+		"most are behind":              {fsm.ClockLevel - 1, twoBehind, []*problem.Kind{problem.ClusterTimeAhead}},
+		"the same, and it can go back": {fsm.ClockLevel, twoBehind, []*problem.Kind{problem.ClockWrong, problem.ClockWrong}},
+	} {
+		state := &fsm.State{Settings: fsm.Settings{FeatureLevel: c.level}, Members: []fsm.Member{{ID: 1}, {ID: 2}, {ID: 3}}}
+		got := clockProblems(c.wrong, state, table.Epoch, nil)
+		if !slices.EqualFunc(got, c.want, func(p problem.Problem, k *problem.Kind) bool { return p.Is(k) }) {
+			t.Errorf("%s: the problems are %q", name, problem.Texts(got))
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/upgrade/rollout"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -339,6 +340,28 @@ func TestBadProgramsGoBack(t *testing.T) {
 }
 
 // TestProgramsAreRefused: only the administrator of a machine decides what runs there.
+// A member joins with an older program, and trusts another key than the one that has signed the program of the cluster.
+func TestProgramsAreRefusedByANewMember(t *testing.T) {
+	c := newOwnUpgrades(t).found(1)
+	c.settled("devel")
+	c.must(0, "upgrade is complete", c.upgrade()...)
+	m := c.add("m2", 0)
+	if out, err := c.join(m, c.Token(0)); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	trust := []string{"upgrade", "trust", "--data-dir", m.DataDir}
+	c.must(0, "", append(trust, "--new")...)
+	c.must(0, "", append(trust, "--remove", filepath.Join(c.Members[0].DataDir, "upgrade.pub"))...)
+	c.Start(m)
+	c.until("status reports the member", func() error {
+		status, _ := c.ctl("status").CombinedOutput() // the text decides
+		if !strings.Contains(string(status), "["+problem.UpgradeCatchUpFailing.Code+"]") {
+			return errors.New(string(status))
+		}
+		return nil
+	})
+}
+
 func TestProgramsAreRefused(t *testing.T) {
 	c := newOwnUpgrades(t).found(2)
 	second := []string{"--data-dir", c.Members[1].DataDir}

@@ -9,15 +9,18 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"maps"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
 	"aead.dev/minisign"
 	"github.com/hashicorp/raft"
+	"golang.org/x/sys/unix"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/daemon"
@@ -125,11 +128,6 @@ func testedIn(directory, test string) stage {
 	}}
 }
 
-// untested is a stage for a problem whose detector no test runs. Add none.
-func untested(why string) stage {
-	return stage{detect: func(t *testing.T, _ *problem.Kind) { t.Skip("no test runs the detector, because " + why) }}
-}
-
 // withoutEvent marks a stage whose cause keeps the leader from sending events.
 func (s stage) withoutEvent(why string) stage {
 	s.whyNoEvent = why
@@ -144,7 +142,7 @@ func logStages() map[*problem.Kind]stage {
 			machine := l.leader().Cluster.FSM
 			machine.Apply(&raft.Log{Index: machine.View().State().Index + 1, Type: raft.LogCommand, Data: []byte{0xff, 0xff, 0xff}})
 		}).withoutEvent("a halted log takes no event"),
-		problem.LogUnwritable: untested("a whole member has no disk that fails. TestFullDiskOfASingleMember has the error that it reports"),
+		problem.LogUnwritable: causedAlone((*lan).breakDisk).withoutEvent("the log takes no event"),
 		problem.DiskLow: causedAlone(func(l *lan) {
 			l.hosts[0].restartWith(func(m *incarnation) { m.simulation.Platform.DiskFree = func() uint64 { return 500 << 20 } })
 		}),
@@ -207,7 +205,7 @@ func memberStages() map[*problem.Kind]stage {
 			notADirectory := l.writeFile(filepath.Join(l.memory(), "file"), nil)
 			l.hosts[0].restartWith(func(m *incarnation) { m.cfg.Join.ReturnFile = filepath.Join(notADirectory, "return") })
 		}),
-		problem.ClusterPortClosed: untested("a world cuts TCP by the direction of packets, not of connections"),
+		problem.ClusterPortClosed: caused(3, (*lan).closeClusterPort).withoutEvent("the leader does not reach the member"),
 		problem.MembersNotFound: glimpsed(2, func(l *lan) {
 			l.hosts[0].kill()
 			l.hosts[1].kill()
@@ -223,7 +221,7 @@ func memberStages() map[*problem.Kind]stage {
 			l.setClocks([]*host{l.follower()}, time.Hour, false)
 			return l.leader().host
 		}),
-		problem.ClusterTimeAhead: untested("it needs a feature level below 4"),
+		problem.ClusterTimeAhead: testedIn("fsm/cluster", "TestProblemsOfClocks"),
 	}
 }
 
@@ -330,7 +328,7 @@ func configurationStages() map[*problem.Kind]stage {
 			c.HTTP.Listen, c.Frontends.Listen = local, []netip.AddrPort{local}
 		}),
 		problem.BuffersSmall:        testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
-		problem.EndpointUnsuitable:  untested("it needs a machine with a temporary address"),
+		problem.EndpointUnsuitable:  testedIn(daemonDirectory, "TestEndpointOfAContainerBridge"),
 		problem.ExpressFailing:      testedIn(daemonDirectory, "TestProblemsOfTheMachine"),
 		problem.RestoreSettingsLeft: configured(func(c *daemon.Config, directory string) { c.Restore.From = directory }),
 	}
@@ -450,7 +448,7 @@ func upgradeStages() map[*problem.Kind]stage {
 		problem.RootctlTooOld:         testedIn("cmd/internal/upgrade", "TestOldRootctlIsReported"),
 		problem.UpgradeWaiting:        testedIn("cmd/internal/upgrade", "TestWaitForTheOtherRootIsReported"),
 		problem.UpgradeNotFollowed:    testedIn("cmd/internal/rootctl", "TestRemovedKeyIsNotFollowed"),
-		problem.UpgradeCatchUpFailing: untested("it needs a member with a process of its own that refuses the program of its cluster"),
+		problem.UpgradeCatchUpFailing: testedIn("cmd/internal/rootctl", "TestProgramsAreRefusedByANewMember"),
 		problem.UpgradeKeyLost: causedAlone(func(l *lan) {
 			keys := l.newUpgradeKeys()
 			noteKeys(l, "1", records.MemberKeys{Member: "m1", File: keys})
@@ -690,4 +688,56 @@ func (f *twoRoots) connect() {
 		partner, _ := f.leader().Fleet.Partner()
 		return partner.Answers
 	})
+}
+
+// breakDisk makes each write to the log of the first member fail: its open file is replaced by one that is only for reading.
+func (l *lan) breakDisk() {
+	l.Helper()
+	member := l.hosts[0].running()
+	readOnly, err := os.Open(filepath.Join(member.Dir.RaftDir(), "raft.db"))
+	l.must(err)
+	defer readOnly.Close()
+	file, err := readOnly.Stat()
+	l.must(err)
+	open, err := os.ReadDir("/dev/fd")
+	l.must(err)
+	for _, entry := range open {
+		other, statErr := os.Stat(filepath.Join("/dev/fd", entry.Name()))
+		fd, err := strconv.Atoi(entry.Name())
+		if statErr == nil && err == nil && os.SameFile(file, other) && fd != int(readOnly.Fd()) {
+			l.must(unix.Dup2(int(readOnly.Fd()), fd))
+		}
+	}
+}
+
+// closeClusterPort restarts a follower behind a firewall that lets no TCP connection and no datagram reach its cluster port.
+func (l *lan) closeClusterPort() *host {
+	h := l.follower()
+	h.stop()
+	l.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return to == netip.AddrPortFrom(h.v4, clusterPort) })
+	h.prepare = func(m *incarnation) {
+		listen := m.simulation.Platform.ListenTCP
+		m.simulation.Platform.ListenTCP = func(ctx context.Context, address string) (net.Listener, error) {
+			listener, err := listen(ctx, address)
+			if err == nil && netip.MustParseAddrPort(address).Port() == clusterPort {
+				listener = closedPort{listener}
+			}
+			return listener, err
+		}
+	}
+	h.start()
+	return h
+}
+
+// closedPort is a listener behind a firewall that resets each connection.
+type closedPort struct{ net.Listener }
+
+func (p closedPort) Accept() (net.Conn, error) {
+	for {
+		conn, err := p.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		_ = conn.Close()
+	}
 }

@@ -35,7 +35,7 @@ type stage struct {
 }
 
 // TestEachProblemIsInAllPlaces stages each declared problem, and finds it in status, doctor, the console, the metric and a webhook.
-// With -v it names those that are injected, and skips those whose detectors no test runs.
+// With -v it names those that are injected.
 func TestEachProblemIsInAllPlaces(t *testing.T) {
 	all := stages()
 	for _, kind := range problem.Kinds() {
