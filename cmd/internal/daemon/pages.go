@@ -30,6 +30,7 @@ func (m *member) newPortal() *portal.Portal {
 		}
 		return m.upstream.RelayMoon()
 	}
+	o.SeenAt = m.upstream.PublicAddress
 	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
 	o.Session = m.cfg.Console.Session
 	o.Check = m.cfg.Pages.Check && m.process != nil // in tests, members share a process and have no real network

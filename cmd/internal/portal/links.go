@@ -1,11 +1,13 @@
 package portal
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 )
@@ -14,6 +16,7 @@ import (
 type server struct {
 	v4, v6 netip.AddrPort
 	more   []netip.AddrPort // its further endpoints, such as that in its LAN
+	former netip.AddrPort   // the endpoint that v4 has replaced: see [server.moveTo]
 	down   bool
 }
 
@@ -94,7 +97,8 @@ func withName(all []install.Link, name install.Link, last bool) []install.Link {
 
 // AddressNotes implements [admission.Pages].
 func (p *Portal) AddressNotes() []string {
-	notes := phoneNotes(p.ownServer(), p.otherServers())
+	own := p.ownServer()
+	notes := append(own.moveNotes(), phoneNotes(own, p.otherServers())...)
 	name, named := p.nameLink(p.lastReach().ownKey)
 	switch {
 	case !named || p.lastReach().nameFails():
@@ -112,7 +116,19 @@ func (p *Portal) ownServer() server {
 		s.v4 = at
 	}
 	s.addEndpoints(p.o.Cluster.Endpoints())
+	if p.o.SeenAt != nil && p.o.BehindNAT(s.v4.Addr()) {
+		s.moveTo(p.o.SeenAt())
+	}
 	return s
+}
+
+// moveTo puts the address first that the router of the server has now. The endpoint keeps a link, because a router may have several.
+func (s *server) moveTo(now netip.Addr) {
+	isPublic := func(ip netip.Addr) bool { return ip.Is4() && datadir.IsPublic(ip) }
+	at := netip.AddrPortFrom(now, s.v4.Port())
+	if isPublic(now) && isPublic(s.v4.Addr()) && at != s.v4 && !slices.Contains(s.more, at) {
+		s.v4, s.former, s.more = at, s.v4, append(s.more, s.v4)
+	}
 }
 
 // addEndpoints adds the further addresses of each family that the server has.
@@ -174,6 +190,15 @@ func (s server) links(path, pin string) (all []install.Link) {
 }
 
 func hostAt(at netip.AddrPort) string { return strings.TrimSuffix(at.String(), ":443") }
+
+// moveNotes tells why the links do not begin with the endpoint of the server.
+func (s server) moveNotes() []string {
+	if !s.former.IsValid() {
+		return nil
+	}
+	return []string{fmt.Sprintf("the link has %s, where the foreign roots see this server now, and not its endpoint %s; "+
+		"it was not checked that the port is forwarded there", s.v4.Addr(), s.former.Addr())}
+}
 
 // phoneNotes names the addresses that some phones need. Unlike an install command, a link has only one address.
 func phoneNotes(own server, others []server) []string {

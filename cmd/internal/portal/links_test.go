@@ -66,3 +66,26 @@ func TestScriptBeginsWithTheHostThatServedIt(t *testing.T) {
 		}
 	}
 }
+
+func TestLinksFollowTheRouter(t *testing.T) {
+	const old, now, lan = "192.0.2.1", "192.0.2.9", "192.168.1.2"
+	for name, c := range map[string]struct {
+		server  server
+		seenAt  netip.Addr
+		hosts   string
+		isNoted bool
+	}{
+		"a new address":      {serverOf(old, lan), netip.MustParseAddr(now), "192.0.2.9, 192.168.1.2, 192.0.2.1", true},
+		"the same":           {serverOf(old), netip.MustParseAddr(old), old, false},
+		"another endpoint":   {serverOf(old, now), netip.MustParseAddr(now), "192.0.2.1, 192.0.2.9", false},
+		"not known":          {serverOf(old), netip.Addr{}, old, false},
+		"only in its LAN":    {serverOf(lan), netip.MustParseAddr(now), lan, false},
+		"behind a carrier's": {serverOf(old), netip.MustParseAddr("100.64.0.1"), old, false},
+	} {
+		c.server.moveTo(c.seenAt)
+		got, notes := hostsOf(linksOf([]server{c.server}, "/i", "pin")), c.server.moveNotes()
+		if got != c.hosts || (len(notes) > 0) != c.isNoted {
+			t.Errorf("%s: links to %q with the notes %q, want %q", name, got, notes, c.hosts)
+		}
+	}
+}

@@ -30,6 +30,8 @@ type Options struct {
 	Listens func() netip.AddrPort
 	// ListensIPv6 is the same for IPv6 alone.
 	ListensIPv6 func() netip.AddrPort
+	// SeenAt returns the address at which other roots see this member now, or the zero value. It may be nil.
+	SeenAt func() netip.Addr
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
 	// RelayMoon returns the moon that those devices should orbit, or nil.

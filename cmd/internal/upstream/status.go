@@ -3,6 +3,7 @@ package upstream
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"slices"
 	"sync/atomic"
 
@@ -130,6 +131,16 @@ func (n *Node) Serving() (roots []vl1.Address) {
 		return nil
 	}
 	return roots
+}
+
+// PublicAddress returns the address at which the foreign roots see this member, if it is the speaker and behind a NAT. Otherwise it
+// returns the zero value.
+func (n *Node) PublicAddress() netip.Addr {
+	s := n.settings()
+	if r := n.reportFor(s); s.On() && r != nil && r.BehindNAT && r.Speaker == n.cluster.ID() {
+		return r.SeenAt.Addr()
+	}
+	return netip.Addr{}
 }
 
 // UpstreamDevices implements [admin.Upstreams].
