@@ -120,3 +120,19 @@ func TestWhatIsNotTakenOverIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestMissingNamesAreReported(t *testing.T) {
+	for device, isReported := range map[string]bool{
+		`{"authorized": true}`:                true,
+		`{"authorized": true, "name": "nas"}`: false,
+		`{"authorized": false}`:               false,
+	} {
+		n, err := readHome(t, `{"rules": []}`, map[string]string{"1100000001": device})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := NamesWarning([]admin.Adopted{n}); strings.Contains(got, n.ID.String()) != isReported {
+			t.Errorf("device %s: the warning is %q", device, got)
+		}
+	}
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/controllerapi"
+	"github.com/rootd/rootd/transport/human"
 	"github.com/rootd/rootd/transport/vl2/loose"
 )
 
@@ -86,4 +87,22 @@ func warnOfDevices(n *admin.Adopted, all []*storedDevice) {
 		warnOfSome(func(d *storedDevice) bool { return !d.Authorized },
 			"the network is public, but here a blocked device gets no configuration until you authorize it")
 	}
+}
+
+// NamesWarning returns a warning if a network has authorized devices and none has a name, or "". Front ends keep names in their own storage.
+func NamesWarning(networks []admin.Adopted) string {
+	isAuthorized := func(d admin.DeviceChange) bool { return d.Authorized }
+	hasName := func(d admin.DeviceChange) bool { return d.Name != "" }
+	var unnamed []string
+	for i := range networks {
+		if n := &networks[i]; slices.ContainsFunc(n.Devices, isAuthorized) && !slices.ContainsFunc(n.Devices, hasName) {
+			unnamed = append(unnamed, n.ID.String())
+		}
+	}
+	if len(unnamed) == 0 {
+		return ""
+	}
+	const mostNamed = 5
+	return "no device of network " + human.List(unnamed, mostNamed) + " has a name: a front end such as ztncui keeps names in its own " +
+		"storage, which is not read. To add them, import a table with the columns address and name: rootctl network device import"
 }

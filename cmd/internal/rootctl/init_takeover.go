@@ -138,6 +138,9 @@ func (r *oldRoot) installNetworks(d *datadir.Dir) error {
 			r.warn("network %s: %s", r.networks[i].ID, w)
 		}
 	}
+	if warning := adopt.NamesWarning(r.networks); warning != "" {
+		r.warn("%s", warning)
+	}
 	return nil
 }
 

@@ -129,6 +129,8 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 		done = append(done, a)
 	}
 	noteOtherNames(ctx, e, len(done), func(i int) *adoption { return &done[i] })
+	isLeftAlone := func(n admin.Adopted) bool { return existing[n.ID] }
+	withoutNames := adopt.NamesWarning(slices.DeleteFunc(slices.Clone(served), isLeftAlone))
 	return e.print(done, nil, func() {
 		for a, row := range rows(e, done, "ID", "NAME", "DEVICES", "STATE") {
 			row(a.ID.String(), orDash(a.Name), count(a.Devices), a.State)
@@ -137,6 +139,9 @@ func networkAdopt(ctx context.Context, e *env, dir string, o *networkAdoptOption
 			for _, w := range a.Warnings {
 				e.note("warning: network %s: %s", a.ID, w)
 			}
+		}
+		if withoutNames != "" {
+			e.note("warning: %s", withoutNames)
 		}
 	})
 }
