@@ -117,8 +117,12 @@ func publishedSince(state *fsm.State, endpoint netip.AddrPort) uint64 {
 	v6 := endpoint.Addr().Is6()
 	for i := range state.Members {
 		m := &state.Members[i]
-		if published, _ := state.PublishedEndpoint(m, v6); published == endpoint && m.PlanetOf(v6) != 0 {
+		published, _ := state.PublishedEndpoint(m, v6)
+		if published == endpoint && m.PlanetOf(v6) != 0 {
 			return m.PlanetOf(v6)
+		}
+		if published.Addr() == endpoint.Addr() { // the log dates only IP addresses, so the port of a later member may be newer
+			break
 		}
 	}
 	return state.Planet.World.Timestamp

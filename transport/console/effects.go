@@ -83,15 +83,21 @@ func (q *request) review(p *admin.Proposal) ([]admin.Effect, error) {
 	if !q.PostForm.Has(reviewField) || (!matters && q.PostForm.Get(reviewField) != reviewAlways) {
 		return preview.Effects, nil
 	}
-	q.held = &heldChange{Effects: preview.Effects, Form: maps.Clone(q.PostForm)}
-	q.held.Form.Del(reviewField)
+	err = q.hold(preview.Effects)
 	if preview.Before != nil {
 		q.held.Form.Set(planField, preview.Before.ID.String()+preview.Plan)
 	}
 	if preview.Before != nil && preview.After != nil && preview.Before.Policy != "" {
 		q.held.Lines = changedLines(preview.Before.Policy, preview.After.RulesText())
 	}
-	return nil, admin.Refuse("", "nothing was changed: the change waits for its confirmation", "")
+	return nil, err
+}
+
+// hold makes the page ask for a confirmation of the form. It returns the error that ends the action.
+func (q *request) hold(effects []admin.Effect) error {
+	q.held = &heldChange{Effects: effects, Form: maps.Clone(q.PostForm)}
+	q.held.Form.Del(reviewField)
+	return admin.Refuse("", "nothing was changed: the change waits for its confirmation", "")
 }
 
 // confirmedPlan returns the plan that was confirmed for a network, or "". One form can change several networks.
@@ -134,12 +140,25 @@ func (q *request) saveDevices(c *admin.DeviceChanges, done string) (string, erro
 		return "", err
 	}
 	changed, err := q.ChangeDevices(q.recordedAs("change devices: "+c.Detail()), c)
-	q.changed = append(q.changed, c.Network)
 	warnings := admin.Warnings(effects)
+	if q.forgetsInPublic(c) {
+		warnings = append(warnings, "the network is public, so it keeps nobody out: a device that still runs is back within a minute")
+	} else {
+		q.changed = append(q.changed, c.Network)
+	}
 	for i := range changed {
 		warnings = append(warnings, changed[i].Warnings...)
 	}
 	return withWarnings(done, unexpected(warnings, effects)), err
+}
+
+// forgetsInPublic reports whether a change only forgets devices of a public network. That ends no access.
+func (q *request) forgetsInPublic(c *admin.DeviceChanges) bool {
+	if slices.ContainsFunc(c.Devices, func(d admin.DeviceChange) bool { return !d.Forget }) {
+		return false
+	}
+	n, err := q.ShowNetwork(q.Context(), c.Network)
+	return err == nil && n.Public
 }
 
 const warningMark = ". Warning: "

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,13 +36,20 @@ func memberActions() map[string]action {
 			m, err := q.ReadmitMember(q.recordedAs("readmit member "+member), member)
 			return done("%s starts with an empty log, and catches up", err, func() any { return m.Name })
 		}},
-		"remove": {everything, func(q *request) (string, error) {
-			member := q.PostForm.Get("member")
-			done := member + " is removed from the cluster"
-			_, err := q.RemoveMember(q.recordedAs("remove member "+member), member, admin.RemoveOptions{})
-			return done, err
-		}},
+		"remove": {everything, removeMember},
 	}
+}
+
+func removeMember(q *request) (string, error) {
+	member := q.PostForm.Get("member")
+	err := q.reviewStranded(member, func() (*admin.Stranded, error) {
+		plan, err := q.RemoveMember(q.Context(), member, admin.RemoveOptions{DryRun: true})
+		return cmp.Or(plan, new(admin.Removal)).Stranded, err
+	})
+	if err == nil {
+		_, err = q.RemoveMember(q.recordedAs("remove member "+member), member, admin.RemoveOptions{})
+	}
+	return member + " is removed from the cluster", err
 }
 
 // done returns a sentence about a change that went well.
@@ -58,6 +66,13 @@ func drain(on bool) func(*request) (string, error) {
 		what, done := "end drain of member "+member, member+" takes devices again"
 		if on {
 			what, done = "drain of member "+member, member+" hands its devices to other servers"
+			err := q.reviewStranded(member, func() (*admin.Stranded, error) {
+				plan, err := q.Drain(q.Context(), member, true)
+				return cmp.Or(plan, new(admin.Drain)).Stranded, err
+			})
+			if err != nil {
+				return "", err
+			}
 		}
 		_, err := q.SetDrain(q.recordedAs(what), member, on, admin.DrainOptions{})
 		return done, err

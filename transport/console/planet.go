@@ -22,6 +22,7 @@ type planetData struct {
 	Upstream *admin.Upstream // nil: none
 	Curve    string          // adoption over time: points of an SVG polyline in a box of 100 by 24
 	Old      []admin.Peer    // some peers that do not have the planet yet
+	Stranded *admin.Stranded // nil: not known yet
 
 	Shell, PowerShell string // scripts that install it
 	PhoneLink, Base64 string // the forms that the apps for phones take
@@ -41,7 +42,7 @@ func planet() *page {
 			if err != nil {
 				return nil, err
 			}
-			d := &planetData{Planet: p, Upstream: status.Upstream}
+			d := &planetData{Planet: p, Upstream: status.Upstream, Stranded: q.server.stranded.get(q.Context())}
 			if d.Adoption = q.server.adoption.get(q.Context()); d.Adoption == nil {
 				d.Adoption = &admin.Adoption{}
 			}

@@ -99,6 +99,7 @@ type Server struct {
 	end        func()
 
 	adoption cached[*admin.Adoption]
+	stranded cached[*admin.Stranded] // at present
 	active   cached[map[string]int]
 	places   cached[*admin.PeerPlaces]
 	geo      cached[*admin.GeoStatus]
@@ -283,6 +284,13 @@ func NewServer(ctx context.Context, source Source, logins *Logins, log *slog.Log
 	s.active.ask, s.active.background = source.Active, s.background
 	s.places.ask, s.places.background = source.PeerPlaces, s.background
 	s.geo.ask, s.geo.background = source.GeoStatus, s.background
+	s.stranded.background = s.background
+	s.stranded.ask = func(ctx context.Context) (*admin.Stranded, error) {
+		if finder, ok := source.(admin.StrandedFinder); ok {
+			return finder.Stranded(ctx, nil)
+		}
+		return new(admin.Stranded), nil
+	}
 	if watcher, ok := source.(admin.RelayWatcher); ok {
 		s.relayed.ask, s.relayed.background = watcher.Relayed, s.background
 	}
