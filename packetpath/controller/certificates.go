@@ -168,8 +168,9 @@ func (c *Controller) configure(n *network.Entry, to *recipient, seen *device, he
 	}
 	to.time = c.issue(seen, to.record, held)
 	to.formerRules = c.firstSteps.formerRules(n.Network, to.record, c.steady())
+	to.dropped = c.dropLists.of(n.ID)
 	if to.formerRules == nil {
-		to.edition = editionOf(n.Network, to.record)
+		to.edition = editionOf(to.state, n.Network, to.record, to.dropped)
 	}
 	seen.offer(to.time, to.edition)
 	to.checks = c.probes.flowsOf(n.ID, to.id.Address)

@@ -26,6 +26,7 @@ type recipient struct {
 
 	edition     edition
 	formerRules []byte // that it gets in place of those of a first policy; nil: none
+	dropped     *dropList
 
 	bindings []gateway.Binding // that its rules must have; they need routes
 
@@ -79,12 +80,14 @@ func configuration(n *network.Entry, to *recipient, issued int64, signer vl2.Sig
 	c.Specialists = specialists(n)
 	if to.plain {
 		c.Rules = vl2.AppendRules(nil, vl2.AcceptAll())
+		to.dropped.notePartial()
 	} else {
 		first := to.hops.rulesBefore(c.Rules)
 		if to.hops.takesRedirects && len(first) > 0 { // these limit what it takes
 			c.Specialists = asBridge(c.Specialists, d.Address)
 		}
 		c.Rules, _ = withChecks(first, c.Rules, d.Address, to.checks)
+		c.Rules = to.dropped.before(c.Rules)
 		tags, capabilities := credentials(n.Network, d, &issue, signer)
 		c.Tags, c.Capabilities = slices.Concat(tags...), slices.Concat(capabilities...)
 	}

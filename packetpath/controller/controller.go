@@ -109,6 +109,7 @@ type Controller struct {
 	receipts      chan receipt
 	remindersLost atomic.Bool // the queue was full
 	leavers       leavers
+	dropLists     dropLists
 	inspections   chan func(*follower) // unbuffered: see [Controller.inspect]
 	anyShutOut    atomic.Bool          // there are revocations to repeat
 	started       atomic.Bool

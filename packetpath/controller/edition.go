@@ -3,10 +3,12 @@ package controller
 import (
 	"math"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 )
 
-// edition identifies what a configuration was built from: the lower half of the log index of the last change of its network or its device.
+// edition identifies what a configuration was built from: the lower half of the log index of the last change of its network, its device
+// or its [dropList].
 type edition uint32
 
 const (
@@ -14,8 +16,13 @@ const (
 	closedEdition  edition = math.MaxUint32
 )
 
-func editionOf(n *network.Network, d *network.Device) edition {
-	return edition(max(n.Changed, d.Changed))
+// editionOf returns the edition of a configuration that is built from a state and a list. A list may be newer than the state.
+func editionOf(state *fsm.State, n *network.Network, d *network.Device, dropped *dropList) edition {
+	index := max(n.Changed, d.Changed)
+	if dropped != nil && dropped.gained <= state.Networks.Changed() {
+		index = max(index, dropped.gained)
+	}
+	return edition(index)
 }
 
 // covers reports whether a configuration has the changes up to a log index.

@@ -12,6 +12,8 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/lastseen"
 	"github.com/rootd/rootd/packetpath/netadmin"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/rpc"
@@ -45,12 +47,20 @@ func (c *Controller) Enforcement(ctx context.Context, query *admin.EnforcementQu
 		q.Index = min(q.Index, uint64(query.Index))
 	}
 	all := &admin.Enforcement{Index: int(q.Index), Settled: true, Devices: []admin.UnreachedDevice{}, Unchecked: []string{}}
+	var silent []table.MemberID
 	for _, part := range c.enforcementAtMembers(ctx, state, q) {
+		if part.silent != 0 {
+			silent = append(silent, part.silent)
+		}
 		all.Settled, all.Revoking = all.Settled && part.Settled, all.Revoking || part.Revoking
 		all.Online += part.Online
 		all.Waiting += part.Waiting
 		all.Unreached += part.Unreached
+		all.Exposed += part.Exposed
 		all.Devices, all.Unchecked = append(all.Devices, part.Devices...), append(all.Unchecked, part.Unchecked...)
+	}
+	if all.Settled && len(silent) > 0 {
+		c.countDevicesOf(silent, state, q.Network, all)
 	}
 	if _, exists := state.Networks.Network(q.Network); !exists && all.Settled && all.Online == 0 {
 		return nil, netadmin.NotFound(q.Network)
@@ -64,14 +74,37 @@ func (c *Controller) Enforcement(ctx context.Context, query *admin.EnforcementQu
 	return all, ctx.Err()
 }
 
-func (c *Controller) enforcementAtMembers(ctx context.Context, state *fsm.State, q enforcementRequest) []admin.Enforcement {
+// countDevicesOf counts the devices that members without an answer may still serve: the log has them as online, and at no other member.
+func (c *Controller) countDevicesOf(silent []table.MemberID, state *fsm.State, id vl2.NetworkID, result *admin.Enforcement) {
+	for d := range state.Networks.Devices(id) {
+		if !d.HasKey || !d.HasAccess(c.date()) {
+			continue
+		}
+		member, hasCome := c.presence.memberOf(d.Address)
+		if !hasCome || (member != 0 && !slices.Contains(silent, member)) {
+			continue
+		}
+		logged := lastseen.Read(state.Records, lastseen.Key{Network: id, Address: d.Address})
+		if isNew := logged.At == 0; logged.Online || isNew {
+			countDevice(result, d.Address, unreached, admin.LacksServer)
+		}
+	}
+}
+
+// memberReport is the result of asking one member.
+type memberReport struct {
+	admin.Enforcement
+	silent table.MemberID // the member, if it has not answered; else 0
+}
+
+func (c *Controller) enforcementAtMembers(ctx context.Context, state *fsm.State, q enforcementRequest) []memberReport {
 	ctx, cancel := context.WithTimeout(ctx, enforcementWithin)
 	defer cancel()
 	if c.cluster == nil {
 		here, _ := c.enforcementHere(ctx, q) // without an answer, it has not settled
-		return []admin.Enforcement{here}
+		return []memberReport{{Enforcement: here}}
 	}
-	parts := make([]admin.Enforcement, len(state.Members))
+	parts := make([]memberReport, len(state.Members))
 	var asking sync.WaitGroup
 	for i := range state.Members {
 		asking.Go(func() { parts[i] = c.enforcementAt(ctx, &state.Members[i], q) })
@@ -80,7 +113,7 @@ func (c *Controller) enforcementAtMembers(ctx context.Context, state *fsm.State,
 	return parts
 }
 
-func (c *Controller) enforcementAt(ctx context.Context, m *fsm.Member, q enforcementRequest) admin.Enforcement {
+func (c *Controller) enforcementAt(ctx context.Context, m *fsm.Member, q enforcementRequest) memberReport {
 	unchecked := func(why string) admin.Enforcement {
 		return admin.Enforcement{Settled: true, Unchecked: []string{fmt.Sprintf("server %s %s", m.Name, why)}}
 	}
@@ -90,19 +123,19 @@ func (c *Controller) enforcementAt(ctx context.Context, m *fsm.Member, q enforce
 	case m.ID == c.cluster.ID():
 		part, err = c.enforcementHere(ctx, q)
 	case m.Status == fsm.StatusDown: // it may be cut off, and still serve devices
-		return unchecked("is down")
+		return memberReport{unchecked("is down"), m.ID}
 	default:
 		part, err = callEnforcement.Ask(ctx, c.cluster.Calls, m.ID, q)
 	}
 	switch {
 	case rpc.CodeOf(err) == rpc.CodeUnknownCall:
-		return unchecked("runs an older version")
+		part = unchecked("runs an older version")
 	case err != nil && m.Up == 0: // it has never run
-		return admin.Enforcement{Settled: true}
+		part = admin.Enforcement{Settled: true}
 	case err != nil:
-		return unchecked("does not answer")
+		return memberReport{unchecked("does not answer"), m.ID}
 	}
-	return part
+	return memberReport{Enforcement: part}
 }
 
 // revocationStatus is what the follower knows about a network.
@@ -168,6 +201,7 @@ type audit struct {
 	state       *fsm.State
 	backlog     backlog
 	revocations revocationStatus
+	dropped     *dropList
 	result      admin.Enforcement
 }
 
@@ -192,7 +226,7 @@ func (c *Controller) enforcementHere(ctx context.Context, q enforcementRequest) 
 		if a.state.Networks != f.old {
 			f.notify(a.state)
 		}
-		a.revocations = f.revocationStatus(q.Network)
+		a.revocations, a.dropped = f.revocationStatus(q.Network), f.dropLists.of(q.Network)
 	})
 	if err != nil {
 		return admin.Enforcement{}, err
@@ -204,22 +238,29 @@ func (c *Controller) enforcementHere(ctx context.Context, q enforcementRequest) 
 	} else {
 		a.countFormerDevices()
 	}
-	a.result.Revoking = a.revocations.inBulk
+	a.result.Revoking = a.revocations.inBulk && a.dropped != nil && a.dropped.isPartial.Load()
 	a.result.Settled = a.result.Waiting == 0 && !a.backlog.isDeleting
 	return a.result, nil
 }
 
 func (a *audit) count(device vl1.Address, r reached, lacks string) {
-	a.result.Online++
+	countDevice(&a.result, device, r, lacks)
+}
+
+func countDevice(result *admin.Enforcement, device vl1.Address, r reached, lacks string) {
+	result.Online++
 	if r == onItsWay {
-		a.result.Waiting++
+		result.Waiting++
 	}
 	if r != unreached {
 		return
 	}
-	a.result.Unreached++
-	if len(a.result.Devices) < admin.MaxUnreachedListed {
-		a.result.Devices = append(a.result.Devices, admin.UnreachedDevice{Address: device, Lacks: lacks})
+	result.Unreached++
+	if lacks != admin.LacksBlock {
+		result.Exposed++
+	}
+	if len(result.Devices) < admin.MaxUnreachedListed {
+		result.Devices = append(result.Devices, admin.UnreachedDevice{Address: device, Lacks: lacks})
 	}
 }
 
@@ -239,6 +280,9 @@ func (a *audit) countDevices(n *network.Entry) {
 			continue
 		}
 		r, lacks := a.configurationAt(n, d, seen), admin.LacksConfiguration
+		if a.hasOwnChanges(n, d, seen.held()) { // so only blocked devices can be the reason
+			lacks = admin.LacksRevocation
+		}
 		if r == confirmed && a.revocations.hasNamed {
 			r, lacks = a.revocations.progress[d.Address], admin.LacksRevocation
 		}
@@ -250,7 +294,8 @@ func (a *audit) countDevices(n *network.Entry) {
 // confirm: the device has come from another member, or has got its configuration as an answer.
 func (a *audit) configurationAt(n *network.Entry, d *network.Device, seen *device) reached {
 	held, hasLaterChange := seen.held(), d.Changed > a.Index
-	isCurrent := held.covers(min(max(n.Changed, d.Changed), a.Index))
+	hasOwnChanges := a.hasOwnChanges(n, d, held)
+	isCurrent := hasOwnChanges && a.dropped.isHeldIn(held, a.Index)
 	push, isPending := a.backlog.progressOf(d.Address)
 	switch {
 	case hasLaterChange && (isCurrent || held == unknownEdition || held == closedEdition): // a stream of new devices must not prolong the wait
@@ -263,11 +308,19 @@ func (a *audit) configurationAt(n *network.Entry, d *network.Device, seen *devic
 		return onItsWay
 	case isCurrent:
 		return confirmed
-	case a.pushInterrupts(a.state, n, d):
-		return unreached
+	case !a.pushInterrupts(a.state, n, d):
+		a.deliveries.toDevice(deviceKey{n.ID, d.Address}, reasonConfirmation, 0, time.Now())
+		return onItsWay
+	case hasOwnChanges: // the revocations stand in for the list
+		a.dropped.notePartial()
+		return confirmed
 	}
-	a.deliveries.toDevice(deviceKey{n.ID, d.Address}, reasonConfirmation, 0, time.Now())
-	return onItsWay
+	return unreached
+}
+
+// hasOwnChanges reports whether a configuration has the changes of its network and of its device.
+func (a *audit) hasOwnChanges(n *network.Entry, d *network.Device, held edition) bool {
+	return held.covers(min(max(n.Changed, d.Changed), a.Index))
 }
 
 // countLeavers counts the devices that are shut out, and still ask this member.

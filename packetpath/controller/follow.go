@@ -36,6 +36,10 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 	c.history.advance(routeBasis{f.old, f.gateways})
 	f.shutOut.load(state)
 	f.noteLeavers(f.old)
+	for _, list := range f.shutOut { // the first answer must not take the list away from a device
+		list.review(wait.Millis(), f.activityIn(state))
+		f.updateDropList(list)
+	}
 	c.anyShutOut.Store(len(f.shutOut) > 0)
 	c.open(state.Networks, root)
 	c.started.Store(true)
@@ -69,6 +73,7 @@ func (c *Controller) follow(ctx context.Context, root *packetpath.Root) {
 				cleaned = now
 				f.shutOut.expire(state)
 				f.expireLeavers()
+				f.expireDropLists()
 				c.history.expire(c.steady())
 				c.unconfiguredDevices() // the table must shrink also if nobody asks for problems
 				c.counters.online.Store(int64(c.devices.expire(c.steady())))

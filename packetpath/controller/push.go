@@ -95,6 +95,11 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 		seen.unknownSince.Store(0) // the device may ask another member meanwhile, so a later push must wait in full
 		w.deliveries.end(a)
 		return
+	case a.reasons == reasonSet(0).with(reasonDropList) && held.isInDoubt(): // the revocations must do until it asks
+		w.dropLists.of(a.network).notePartial()
+		seen.unknownSince.Store(0)
+		w.deliveries.end(a)
+		return
 	case held.awaitsRequest && w.out.IsElsewhere(a.device): // its requests go there, so the wait would end without one
 		w.rerouter.forget(seen)
 		w.deliveries.end(a)

@@ -16,6 +16,7 @@ const (
 	reasonRefusal                       // it is no longer in the network
 	reasonCheck                         // network why begins or ends
 	reasonLAN                           // it has entered or left the LAN of a gateway
+	reasonDropList                      // it must drop the frames of other devices than before
 	reasonNetwork                       // a setting of the network has changed
 	reasonPolicy                        // the same, and the policy may give other tags
 	reasonPolicyAndRoutes               // the same, and routes have changed, too
@@ -56,7 +57,9 @@ var (
 	bulkRetries = seconds(3, 9, 27)
 	// Until a device that is shut out has its closed configuration, those that lack its revocation accept it.
 	closingRetries = seconds(0.5, 0.5, 1, 1, 1, 3, 6)
-	checkRetries   = seconds(0.5, 0.5, 0.5, 0.5, 0.5, 0.5)
+	// A long list of dropped devices fills several datagrams, so it is lost more often.
+	dropListRetries = seconds(1, 1, 1, 1, 3, 9, 27)
+	checkRetries    = seconds(0.5, 0.5, 0.5, 0.5, 0.5, 0.5)
 
 	// A device that is between two members misses a push, and a member often fails together with a gateway. So members look for such
 	// devices until each of them has asked by itself. Each round also repeats the announcement of next hops.
@@ -76,6 +79,7 @@ var schedules = [reasonCount]schedule{
 	reasonRefusal:         {name: "refusal", priority: priorityDevice, retries: closingRetries},
 	reasonCheck:           {name: "check", priority: priorityDevice, retries: checkRetries},
 	reasonLAN:             {name: "lan", priority: priorityRoutes, retries: quickRetries, onlyRoutes: true},
+	reasonDropList:        {name: "drop_list", priority: priorityBulk, retries: dropListRetries},
 	reasonNetwork:         {name: "network", priority: priorityBulk, retries: bulkRetries},
 	reasonPolicy:          {name: "policy", priority: priorityBulk, retries: bulkRetries, rounds: tagRounds},
 	reasonPolicyAndRoutes: {name: "policy_and_routes", priority: priorityBulk, retries: bulkRetries, rounds: tagAndRouteRounds},

@@ -33,6 +33,13 @@ type receipt struct {
 // receiptMark is the upper half of the ID in such an ECHO. Its answer has the form in which a client confirms a configuration.
 const receiptMark = 0x7265766f
 
+// isReceipt reports whether a packet of a device answers such an ECHO.
+func isReceipt(verb vl1.Verb, payload []byte) bool {
+	const markAt, size = 1 + 8 + 8, 1 + 8 + 16 // it follows the verb and the ID of the ECHO, and the network
+	isAnswer := verb == vl1.VerbOK && len(payload) == size && vl1.Verb(payload[0]) == vl1.VerbEcho
+	return isAnswer && binary.BigEndian.Uint32(payload[markAt:]) == receiptMark
+}
+
 // remind makes the follower check which revocations a device may lack. Call it before the device gets its next configuration.
 func (c *Controller) remind(q *packetpath.NetworkRequest, seen *device) {
 	const early, late = askEvery - 1000, askEvery + 15_000 // devices check every five seconds whether it is time to ask
@@ -119,11 +126,14 @@ func (f *follower) revoke(nowMS int64) {
 	mayHaveMissedRestarts := f.remindersLost.Swap(false)
 	for _, list := range f.shutOut {
 		f.askMembers(list, nowMS)
-		list.review(nowMS, f.activityIn(state))
+		if list.review(nowMS, f.activityIn(state)) {
+			f.updateDropList(list)
+		}
 		if mayHaveMissedRestarts {
 			list.forgetEverywhere()
 		}
 		f.enrol(state, list, nowMS)
+		f.pushDropList(list)
 	}
 	for to, box := range f.outboxes {
 		f.takeReceipts()
@@ -162,6 +172,7 @@ func (f *follower) enrol(state *fsm.State, list *revocations, nowMS int64) {
 		}
 		if l == nil {
 			l = list.openLedger(d.Address)
+			f.offerDropList(list, d.Address)
 		}
 		l.setVisitor(false)
 		box := f.outboxOf(l)

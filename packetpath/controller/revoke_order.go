@@ -87,8 +87,9 @@ func (s shutOut) noteKeys(old, next *network.Set) {
 	}
 }
 
-// review ranks the new revocations, and the others again from time to time. It must follow each change of the list.
-func (l *revocations) review(nowMS int64, activityOf func(*revocation) activity) {
+// review ranks the new revocations, and the others again from time to time. It must follow each change of the list. It reports
+// whether it had anything to do.
+func (l *revocations) review(nowMS int64, activityOf func(*revocation) activity) (hasRanked bool) {
 	added := slices.DeleteFunc(l.added, func(r *revocation) bool { return r.withdrawn })
 	l.added = nil
 	l.findSingles(added)
@@ -98,7 +99,7 @@ func (l *revocations) review(nowMS int64, activityOf func(*revocation) activity)
 		l.hasNews = l.hasNews || r.rank() != rankHeld
 	}
 	if !isWithin(nowMS, l.reviewedMS, revokeEvery) {
-		l.reviewedMS = nowMS
+		l.reviewedMS, hasRanked = nowMS, true
 		for _, r := range l.order {
 			if !r.withdrawn {
 				l.setActivity(r, activityOf(r))
@@ -108,7 +109,9 @@ func (l *revocations) review(nowMS int64, activityOf func(*revocation) activity)
 	if l.isUnsorted {
 		l.order, l.isUnsorted = slices.AppendSeq(l.order[:0], maps.Values(l.byDevice)), false
 		slices.SortFunc(l.order, byUrgency)
+		hasRanked = true
 	}
+	return hasRanked
 }
 
 // setActivity changes the activity of a revocation's device. If the device has started, the others need the revocation again, because a

@@ -138,6 +138,9 @@ type knowledge struct {
 	awaitsRequest bool // a push could do harm, and the device is about to tell its routes
 }
 
+// isInDoubt reports whether a push could take the routes of the device away for a moment.
+func (k *knowledge) isInDoubt() bool { return k.awaitsRequest || k.routes == nil }
+
 // areRight reports whether there is no sign that the device needs other routes.
 func (k *knowledge) areRight(wanted []vl2.Route) bool {
 	if k.isPresumed {

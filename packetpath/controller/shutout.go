@@ -34,6 +34,9 @@ type revocations struct {
 	hasNews bool  // all ledgers may lack a revocation: see [follower.enrol]
 	since   int64 // time of the log entry behind that, ms; 0: there is none
 
+	isEdited bool // a device was added or withdrawn since [follower.updateDropList]
+	owesPush bool // the devices have not been sent the present [dropList]
+
 	slots         int   // so far
 	retired, free []int // slots of withdrawn revocations; the free ones are zero in all ledgers
 
@@ -216,7 +219,7 @@ func (s shutOut) add(id vl2.NetworkID, device vl1.Address, threshold, logTime in
 		r.hadKey = before.hadKey || before.activity != neverCame
 	}
 	list.insert(r)
-	list.added, list.since = append(list.added, r), logTime
+	list.added, list.since, list.isEdited = append(list.added, r), logTime, true
 }
 
 // insert gives a revocation a slot, and replaces the one that its device has.
@@ -232,7 +235,8 @@ func (l *revocations) insert(r *revocation) {
 }
 
 func (s shutOut) withdraw(id vl2.NetworkID, device vl1.Address) {
-	if list := s[id]; list != nil {
+	if list := s[id]; list != nil && list.byDevice[device] != nil {
+		list.isEdited = true
 		list.withdraw(device)
 	}
 }

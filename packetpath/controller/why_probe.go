@@ -69,6 +69,9 @@ func (p *probe) Heard(verb vl1.Verb, payload []byte) bool {
 		p.answered.Store(wait.Millis())
 		return true
 	}
+	if isReceipt(verb, payload) { // it looks like a confirmation, but a client answers it even without the network
+		return false
+	}
 	seen, taken := p.flow.Read(p.id.Address, verb, payload)
 	if seen.Has(why.Alive) {
 		p.answered.Store(wait.Millis())

@@ -65,6 +65,5 @@ func (c *Controller) pushInterrupts(state *fsm.State, n *network.Entry, d *netwo
 	record := reach.At(n.Network, d, c.date())
 	seen := c.devices.get(deviceKey{n.ID, d.Address})
 	plan := c.planRoutes(state, n, record, seen)
-	held := c.heldRoutes(seen, state, n, record, &plan)
-	return held.awaitsRequest || held.routes == nil
+	return c.heldRoutes(seen, state, n, record, &plan).isInDoubt()
 }

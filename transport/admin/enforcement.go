@@ -35,11 +35,13 @@ type Enforcement struct {
 	Online    int  `json:"online"`    // devices, including blocked ones
 	Waiting   int  `json:"waiting"`   // of those, the changes are on their way to so many
 	Unreached int  `json:"unreached"` // and so many do not confirm them
+	// Exposed counts the unreached devices that are not blocked themselves. They may still allow what the changes forbid.
+	Exposed int `json:"exposed"`
 	// Devices are the first of the unreached ones.
 	Devices []UnreachedDevice `json:"devices"`
 	// Unchecked says of each server that could not be asked, why not.
 	Unchecked []string `json:"unchecked"`
-	// Revoking is true while revocations of a large change are being sent. Only manipulated clients have access until that ends.
+	// Revoking is true while some blocked devices are kept out only by revocations, and those are still being sent.
 	Revoking bool `json:"revoking"`
 }
 
@@ -47,7 +49,7 @@ type Enforcement struct {
 type UnreachedDevice struct {
 	Address vl1.Address `json:"address"`
 	Name    string      `json:"name,omitempty"`
-	Lacks   string      `json:"lacks"` // configuration, revocation, or block: it is blocked itself
+	Lacks   string      `json:"lacks"` // configuration; revocation; block: it is blocked itself; server: its server was not asked
 }
 
 // Values of [UnreachedDevice.Lacks].
@@ -55,10 +57,17 @@ const (
 	LacksConfiguration = "configuration"
 	LacksRevocation    = "revocation"
 	LacksBlock         = "block"
+	LacksServer        = "server"
 )
 
 // MaxUnreachedListed limits [Enforcement.Devices].
 const MaxUnreachedListed = 100
+
+// HasGaps reports whether a device that is online may still allow what the changes forbid. A blocked device that does not confirm its
+// block is no gap, once the others refuse it. Nor is a server of an older version, which cannot tell.
+func (e *Enforcement) HasGaps() bool {
+	return !e.Settled || e.Exposed > 0 || (e.Revoking && e.Unreached > 0)
+}
 
 // Summary returns one sentence about the devices, or "" if none is online.
 func (e *Enforcement) Summary() string {
@@ -80,7 +89,8 @@ func (e *Enforcement) Warnings() (all []string) {
 	for _, kind := range [...]struct{ lacks, text string }{
 		{LacksConfiguration, "not confirmed by %s: the former rules may still apply there"},
 		{LacksRevocation, "no answer from %s: a blocked device may still be accepted there"},
-		{LacksBlock, "the block is not confirmed by %s: only the revocation at the other devices stops it"},
+		{LacksBlock, "the block is not confirmed by %s: only the other devices keep it out"},
+		{LacksServer, "not checked at %s: no server that answers has contact"},
 	} {
 		var names []string
 		for _, d := range e.Devices {
@@ -100,7 +110,7 @@ func (e *Enforcement) Warnings() (all []string) {
 	}
 	if e.Revoking {
 		all = append(all, "a manipulated client among the blocked ones may keep its access for some time: "+
-			"the other devices get about 1,000 revocations a minute, those of running devices first")
+			"not all of them fit into the rules of each device, and the devices get about 1,000 revocations a minute")
 	}
 	return all
 }

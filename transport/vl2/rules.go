@@ -201,6 +201,14 @@ func (t RuleType) valueLen() int {
 	return -1
 }
 
+// CountRules returns the number of rules in valid bytes.
+func CountRules(b []byte) (count int) {
+	for ; len(b) >= 2; count++ {
+		b = b[min(len(b), 2+int(b[1])):]
+	}
+	return count
+}
+
 // DecodeRules reads rules. Those of unknown type are kept as they are: clients skip them.
 func DecodeRules(b []byte) ([]Rule, error) {
 	var rules []Rule

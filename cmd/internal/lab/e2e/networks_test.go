@@ -137,7 +137,11 @@ func TestNetwork(t *testing.T) {
 		t.Errorf("a deauthorized device gets %v", code)
 	}
 	authorized(true, ds[0])
-	if c := ds[0].config(t, ds[0].pushed(t, vl1.VerbNetworkConfig).Payload()); c.Uint("ts") <= binary.BigEndian.Uint64(r[24:]) {
+	var certificate []byte
+	for certificate == nil { // its closed configuration has none
+		certificate, _ = ds[0].config(t, ds[0].pushed(t, vl1.VerbNetworkConfig).Payload()).Bytes("C")
+	}
+	if m, ok := vl2.DecodeMembership(certificate); !ok || uint64(m.Issued) <= binary.BigEndian.Uint64(r[24:]) {
 		t.Error("the new certificate is already revoked")
 	}
 	for name, least := range map[string]float64{

@@ -10,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // heardFor is how long a device must have heard a server before it has to refuse those that are blocked.
@@ -20,14 +21,15 @@ type blockTrial struct {
 	*lan
 	random *rand.Rand
 	stay   []*laptop
-	// named were blocked alone, and ignore their closed configuration. Those of bulk work run an unchanged client.
+	// named were blocked alone, and bulk together.
 	named, bulk []*laptop
 	blockedAt   map[*laptop]time.Time
 	// startedAt is when a device or its server last started. heardAt is the time of its first configuration after that.
 	startedAt, heardAt map[*laptop]time.Time
 }
 
-// TestBlockedDevicesStayOut: no blocked device is accepted by a device that has heard a server for five seconds.
+// TestBlockedDevicesStayOut: no blocked device is accepted by a device that has heard a server for five seconds. That includes
+// manipulated clients.
 func TestBlockedDevicesStayOut(t *testing.T) {
 	sizes := []int{1, 11, 70, 1000}
 	if testing.Short() {
@@ -78,6 +80,26 @@ func (b *blockTrial) run(guests int) {
 		b.watchFor(time.Second)
 		return !slices.ContainsFunc(crowd, isAccepted)
 	})
+	for _, in := range b.stay {
+		if dropped := countSourceRules(in); dropped != named+guests {
+			b.Errorf("a device drops the frames of %d devices, want %d", dropped, named+guests)
+		}
+	}
+	b.changeAt(b.leader().host, singles[0].authorized(true))
+	b.until("all take the frames of a device that is authorized again", heardFor, func() bool {
+		return !slices.ContainsFunc(b.stay, func(in *laptop) bool { return !in.takesFrames(singles[0]) })
+	})
+}
+
+func countSourceRules(l *laptop) (count int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.rules {
+		if l.rules[i].Type == vl2.MatchSource {
+			count++
+		}
+	}
+	return count
 }
 
 // joinMany adds devices to all members in turn, with one change.
@@ -196,9 +218,14 @@ func (b *blockTrial) watchFor(d time.Duration) {
 			if j := slices.IndexFunc(b.named, func(out *laptop) bool { return knows && isDue(out) && in.accepts(out) }); j >= 0 {
 				b.Fatalf("device %d accepts device %d of those that were blocked alone", i, j)
 			}
+			// A client forgets the revocations of devices that it has not met, so the rules must do by themselves.
+			passesRules := func(out *laptop) bool { return knows && isDue(out) && !in.dropsFrames(out) }
+			if j := slices.IndexFunc(slices.Concat(b.named, b.bulk), passesRules); j >= 0 {
+				b.Fatalf("the rules of device %d let blocked device %d pass", i, j)
+			}
 			for j, out := range b.bulk {
 				if b.mustKnow(out) && knows && isDue(out) && out.hasCertificate() && in.accepts(out) {
-					b.Fatalf("device %d accepts device %d of the bulk work", i, j)
+					b.Fatalf("device %d accepts device %d of the bulk work, although that runs an unchanged client", i, j)
 				}
 			}
 		}

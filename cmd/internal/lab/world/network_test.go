@@ -28,6 +28,8 @@ type laptop struct {
 	// The device's mutex guards the following.
 	membership       client.Membership
 	kept             []byte // its last certificate, which a manipulated client would keep after a block
+	rules            []vl2.Rule
+	chunks           []byte // of a configuration that is not complete
 	issued, window   int64  // the times in its certificate of membership that other devices compare, ms
 	renewed, refused int
 	called           time.Time     // when a member last asked for that certificate
@@ -56,14 +58,33 @@ func (l *laptop) heardError(code vl1.ErrorCode) {
 	}
 }
 
-// heard processes an answer or a push from the controller.
-func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
-	config := vl2.Dictionary(chunk[10 : 10+binary.BigEndian.Uint16(chunk[8:])])
+// assemble takes a chunk, and returns the configuration if that is complete. Chunks must come in their order.
+func (l *laptop) assemble(chunk []byte) (_ vl2.Dictionary, isComplete bool) {
+	size := binary.BigEndian.Uint16(chunk[8:])
+	data, trailer := chunk[10:10+size], chunk[10+size:]
+	if len(trailer) == 0 {
+		return data, true
+	}
+	total, index := int(binary.BigEndian.Uint32(trailer[9:])), int(binary.BigEndian.Uint32(trailer[13:]))
+	if index == 0 {
+		l.chunks = nil
+	}
+	if index != len(l.chunks) {
+		return nil, false
+	}
+	l.chunks = append(l.chunks, data...)
+	return l.chunks, len(l.chunks) == total
+}
+
+// heard processes a configuration in an answer or a push.
+func (l *laptop) heard(config vl2.Dictionary, from netip.Addr, isPush bool) {
 	if l.watch != nil {
 		l.watch(config, from, isPush)
 	}
 	l.membership.Configure(slices.Clone(config))
 	l.revision = config.Uint("r")
+	rules, _ := config.Bytes("R")
+	l.rules, _ = vl2.DecodeRules(rules) // without rules, it accepts nobody
 	l.routes.configure(config)
 	c := l.membership.Certificate()
 	if c == nil { // it is shut out
@@ -89,8 +110,10 @@ func (l *laptop) heard(chunk []byte, from netip.Addr, isPush bool) {
 func (l *laptop) hearController(p vl1.Packet, from netip.AddrPort) {
 	switch p.Verb() {
 	case vl1.VerbNetworkConfig:
-		l.heard(p.Payload(), from.Addr(), true)
-		l.sendTo(from, l.Seal(vl1.AppendOKEcho(l.Packet(vl1.VerbOK), p.ID(), confirmationOf(p))))
+		if config, isComplete := l.assemble(p.Payload()); isComplete {
+			l.heard(config, from.Addr(), true)
+			l.sendTo(from, l.Seal(vl1.AppendOKEcho(l.Packet(vl1.VerbOK), p.ID(), confirmationOf(p))))
+		}
 	case vl1.VerbError:
 		if m, err := vl1.DecodeError(p); err == nil {
 			l.heardError(m.Code)
@@ -106,8 +129,12 @@ func (l *laptop) hearController(p vl1.Packet, from netip.AddrPort) {
 	case vl1.VerbNetworkCredentials:
 		l.membership.Revoke(time.Now().UnixMilli(), p.Payload())
 	case vl1.VerbOK:
-		if inRe, _, body, err := vl1.DecodeOK(p); err == nil && inRe == vl1.VerbNetworkConfigRequest {
-			l.heard(body, from.Addr(), false)
+		inRe, _, body, err := vl1.DecodeOK(p)
+		if err != nil || inRe != vl1.VerbNetworkConfigRequest {
+			return
+		}
+		if config, isComplete := l.assemble(body); isComplete {
+			l.heard(config, from.Addr(), false)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestEnforcementTellsWhatHolds(t *testing.T) {
 		silent.setOff(true)
 		l.changeAt(leader, out[1].authorized(false))
 		e = l.awaitEnforcement(follower)
-		if e.Holds || len(e.Devices) != 1 || e.Devices[0].Address != silent.id.Address {
+		if e.Holds || !e.HasGaps() || len(e.Devices) != 1 || e.Devices[0].Address != silent.id.Address {
 			l.Errorf("with the silent device %s: %+v", silent.id.Address, e)
 		}
 		silent.setOff(false)
@@ -48,6 +48,12 @@ func TestEnforcementTellsWhatHolds(t *testing.T) {
 		e = l.awaitEnforcement(leader)
 		if e.Holds || len(e.Unchecked) != 1 || !strings.Contains(e.Unchecked[0], follower.name) {
 			l.Errorf("with the dead server %s: %+v", follower.name, e)
+		}
+		for _, d := range in {
+			isNamed := slices.ContainsFunc(e.Devices, func(u admin.UnreachedDevice) bool { return u.Address == d.id.Address })
+			if isNamed != (d.at == follower) || !e.HasGaps() {
+				l.Errorf("device %s of server %s, with the dead server %s: %+v", d.id.Address, d.at.name, follower.name, e)
+			}
 		}
 	})
 }
@@ -77,6 +83,19 @@ func TestStatusWithoutQuorum(t *testing.T) {
 		}
 		if !strings.Contains(texts, "hears only "+l.hosts[2].name) || strings.Contains(texts, "server remove") {
 			l.Errorf("the problems are:\n%s", texts)
+		}
+	})
+}
+
+// A block must not fail because of a dead server that has no device of the network.
+func TestDeadServerWithoutDevicesIsNoGap(t *testing.T) {
+	inLAN(t, 3, func(l *lan) {
+		leader := l.leader().host
+		all := l.joinAt(leader, leader)
+		l.follower().kill()
+		l.changeAt(leader, all[1].authorized(false))
+		if e := l.awaitEnforcement(leader); e.HasGaps() || len(e.Unchecked) != 1 {
+			l.Errorf("the enforcement is %+v", e)
 		}
 	})
 }

@@ -121,7 +121,7 @@ func TestBulkWorkClosesItsDevices(t *testing.T) {
 				l.changeAt(l.hosts[0], back...)
 				for _, d := range many {
 					d.renew()
-					l.until("a device that is authorized again is accepted", outWithin, func() bool { return stays.accepts(d) })
+					l.until("a device that is authorized again is accepted", outWithin, func() bool { return stays.takesFrames(d) })
 				}
 			})
 		})
@@ -132,4 +132,28 @@ func (l *laptop) hasCertificate() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.membership.Certificate() != nil
+}
+
+// The rules name a blocked device only for as long as its certificate would be accepted.
+func TestDropRulesEnd(t *testing.T) {
+	inPrivateNetwork(t, 1, func(l *lan) {
+		h := l.hosts[0]
+		all := l.joinAt(h, h)
+		stays, out := all[0], all[1]
+		l.changeAt(h, out.authorized(false))
+		time.Sleep(outWithin)
+		h.kill()
+		h.start()
+		for end := time.Now().Add(3 * network.MinWindow); time.Now().Before(end); time.Sleep(5 * time.Second) {
+			stays.mu.Lock()
+			stays.membership.Forget() // as a client does for a device that it has not met
+			stays.mu.Unlock()
+			if stays.takesFrames(out) {
+				t.Fatalf("the blocked device gets in %v before the end", time.Until(end))
+			}
+		}
+		if stays.dropsFrames(out) {
+			t.Error("the rules still name the device")
+		}
+	})
 }

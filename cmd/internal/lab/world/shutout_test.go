@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // The devices of these tests pass no revocations on. So each depends on its own member, which is the worst case.
@@ -75,7 +76,19 @@ func (l *laptop) forgotten() network.DeviceChange {
 	return network.DeviceChange{Forget: true, To: network.Device{Network: l.in, Address: l.id.Address}}
 }
 
-// accepts reports whether a device accepts the frames of another, even if that ignores its closed configuration.
+// dropsFrames reports whether the rules of a device drop all frames of another. The networks of these tests allow ARP.
+func (l *laptop) dropsFrames(other *laptop) bool {
+	const etherARP = 0x0806
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	frame := &vl2.Frame{From: other.id.Address, To: l.id.Address, EtherType: etherARP}
+	return vl2.Evaluate(l.rules, frame, true).Action != vl2.ActionAccept
+}
+
+// takesFrames reports whether the frames of another device pass both the certificate and the rules.
+func (l *laptop) takesFrames(other *laptop) bool { return l.accepts(other) && !l.dropsFrames(other) }
+
+// accepts reports whether a device accepts the certificate of another, even if that ignores its closed configuration.
 func (l *laptop) accepts(other *laptop) bool {
 	other.mu.Lock()
 	certificate := other.kept
@@ -98,7 +111,7 @@ func (l *lan) keepsFor(d time.Duration, in, informed, out []*laptop) {
 	l.Helper()
 	for began := time.Now(); time.Since(began) < d; time.Sleep(time.Second) {
 		for i, a := range in {
-			if j := slices.IndexFunc(in, func(b *laptop) bool { return a != b && !a.accepts(b) }); j >= 0 {
+			if j := slices.IndexFunc(in, func(b *laptop) bool { return a != b && !a.takesFrames(b) }); j >= 0 {
 				l.Fatalf("after %v, device %d refuses device %d, and both are authorized", time.Since(began), i, j)
 			}
 		}
