@@ -11,7 +11,7 @@ import (
 // began, and a member's state never goes back. So one confirmation is enough for all parts of a request, and for all requests of a
 // command that go to the same process.
 
-// confirmedHeader is in the answer to a read whose state was confirmed. It names the server, and a client may send it back.
+// confirmedHeader is in the answer to a request whose state was confirmed. It names the server, and a client may send it back.
 const confirmedHeader = "Rootd-Confirmed"
 
 // confirmedFor is how long a confirmation is reused. Without a limit, a long request or command would not notice the loss of the quorum.
@@ -65,7 +65,7 @@ func (s *Server) shareConfirmation(next http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// offerConfirmation marks the answer to a read whose state was confirmed.
+// offerConfirmation marks the answer to a request whose state was confirmed.
 func (s *Server) offerConfirmation(w http.ResponseWriter, req *http.Request) {
 	if c := confirmationOf(req.Context()); c.holds() {
 		s.confirmed.at.Store(c.at.Load())

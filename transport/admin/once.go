@@ -106,6 +106,7 @@ func (s *Server) change(r *route, w http.ResponseWriter, req *http.Request, q an
 	if r.long { // a client reads the answer only after it has sent everything
 		_, _ = io.Copy(io.Discard, deadlineReader{req.Body, http.NewResponseController(w)})
 	}
+	s.offerConfirmation(w, req) // a command goes on to wait for the devices
 	reply.Send(w)
 }
 

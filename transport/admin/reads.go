@@ -70,7 +70,7 @@ func (r *Reads) noteChange() {
 	r.changed = true
 }
 
-// useConfirmation makes a request name the server that has confirmed an earlier read.
+// useConfirmation makes a request name the server that has confirmed its state for an earlier one.
 func (r *Reads) useConfirmation(req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,13 +107,13 @@ func (c *Client) exchange(req *http.Request) (*http.Response, error) {
 		} else if err != nil {
 			return nil, c.unreachable(err)
 		}
+		reads.noteConfirmation(resp)
 		if req.Method != http.MethodGet {
 			if resp.StatusCode/100 == 2 {
 				reads.noteChange()
 			}
 			return resp, nil
 		}
-		reads.noteConfirmation(resp)
 		if stale = staleOf(resp.Header); stale == nil || !reads.refusesStale() {
 			reads.Note(stale)
 			return resp, nil

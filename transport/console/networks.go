@@ -188,7 +188,7 @@ func saveNetwork(q *request) (string, error) {
 	if err := errors.Join(err, readAdvanced(f, n, c)); err != nil {
 		return "", badInput(err)
 	}
-	return q.saveChange(c, "Settings of "+c.Name+" saved. Devices that are online follow within a second")
+	return q.saveChange(c, "Settings of "+c.Name+" saved")
 }
 
 // readAdvanced adds the certificate window and the relays to a change if they differ, because older members refuse them.
@@ -248,9 +248,9 @@ func networkRules() *page {
 				c.Revision = n.Revision
 			}
 			if c.Policy != "" {
-				return q.saveChange(c, "Policy saved. Devices that are online use it within a second")
+				return q.saveChange(c, "Policy saved")
 			}
-			return q.saveChange(c, plural(len(c.Rules), "rule", "rules")+" saved. Devices that are online use them within a second")
+			return q.saveChange(c, plural(len(c.Rules), "rule", "rules")+" saved")
 		})}},
 	}
 }

@@ -171,5 +171,5 @@ func blockedText(q *request, source admin.SignIn, p *admin.Person) string {
 		const warning = "no account has this name, so the person could sign in under another. Disable them at the provider"
 		done = withWarnings(done, []string{warning})
 	}
-	return done
+	return withWarnings(done, admin.RevocationWarnings(q.Context(), q.Source))
 }

@@ -55,7 +55,7 @@ func revokeAPIToken(q *request) (string, error) {
 	name := q.PathValue("name")
 	done := "API token " + name + " revoked"
 	_, err = source.RevokeAPIToken(q.recordedAs("revoke API token "+name), name)
-	return done, err
+	return withWarnings(done, admin.RevocationWarnings(q.Context(), q.Source)), err
 }
 
 // madeData is what a token or a person has made, and what still works.

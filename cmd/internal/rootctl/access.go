@@ -18,7 +18,8 @@ import (
 
 func newAccess(e *env) *cobra.Command {
 	c := group("access", "Show who may use the root",
-		"access shows which devices may use the root. By default, all may. The root relays nothing for a refused device, but still answers its requests for identities. All servers apply a change within a second.",
+		"access shows which devices may use the root. By default, all may. The root relays nothing for a refused device, but still answers its requests for identities. "+
+			"A server that is down or cut off applies a change when it is back.",
 		newAccessSet(e), newAccessRule(e, "allow"), newAccessRule(e, "deny"), newAccessRule(e, "forget"), newAccessPreview(e))
 	c.Example = "  rootctl access\n  rootctl access -o json"
 	c.RunE = func(cmd *cobra.Command, _ []string) error {

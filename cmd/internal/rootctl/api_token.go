@@ -72,12 +72,13 @@ func newAPITokenRevoke(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:               "revoke NAME",
 		Short:             "Revoke a token",
-		Long:              "revoke ends a token, and the logins to the console that it has made. " + cascadeHelp,
+		Long:              "revoke ends a token, and the logins to the console that it has made. " + cutOffHelp + cascadeHelp,
 		Example:           "  rootctl api-token revoke ci\n  rootctl api-token revoke ci --cascade",
 		ValidArgsFunction: e.completeAPITokens(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t, err := e.rootd().RevokeAPIToken(cmd.Context(), args[0])
 			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialAPIToken, Name: args[0]}, cascade, err)
+			e.warnOfAbsentServers(cmd.Context(), err)
 			return e.print(revokedToken{t, children}, err, func() {
 				e.printf("token %s is revoked\n", args[0])
 				e.printChildren(children)

@@ -89,3 +89,15 @@ func checkCascade(v *admin.Invitation) error {
 		hint: "rootctl audit-log --by 'invitation " + v.ID + "' lists them; block them with rootctl network device block",
 	}
 }
+
+const cutOffHelp = "A server that is cut off learns of it only when it is back. "
+
+// warnOfAbsentServers names the servers that may not know of a revocation, unless the revocation has failed.
+func (e *env) warnOfAbsentServers(ctx context.Context, failure error) {
+	if failure != nil {
+		return
+	}
+	for _, warning := range admin.RevocationWarnings(ctx, e.rootd()) {
+		e.note("warning: %s", warning)
+	}
+}

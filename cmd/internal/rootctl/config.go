@@ -63,9 +63,10 @@ func newConfigGet(e *env) *cobra.Command {
 
 func newConfigSet(e *env) *cobra.Command {
 	return &cobra.Command{
-		Use:               "set KEY VALUE",
-		Short:             "Change one setting for the whole cluster",
-		Long:              "set changes a setting for all servers at once. The value \"default\" restores the default.",
+		Use:   "set KEY VALUE",
+		Short: "Change one setting for the whole cluster",
+		Long: "set changes a setting for the whole cluster. It returns when a quorum has stored the change. A server that is down or " +
+			"cut off follows when it is back. The value \"default\" restores the default.",
 		Example:           "  rootctl config set voters 3\n  rootctl config set member_down_after 1m\n  rootctl config set voters default",
 		ValidArgsFunction: complete(e.settingKeys),
 		RunE: func(cmd *cobra.Command, args []string) error {

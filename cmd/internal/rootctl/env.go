@@ -39,6 +39,8 @@ const (
 
 	exitWarning = 3 // rootctl doctor has warnings only
 	exitProblem = 4 // rootctl doctor has found problems
+
+	exitUnconfirmed = 6 // the change is stored, but not known to hold at all devices; 5 is [enroll.ExitNeedsOperator]
 )
 
 // exitCode is the error of a command that has already printed the reason. It only sets the exit code.
@@ -148,6 +150,9 @@ func run(ctx context.Context, e *env, args []string) int {
 	}
 	if usage {
 		return exitUsage
+	}
+	if errors.Is(err, errUnconfirmed) {
+		return exitUnconfirmed
 	}
 	if errors.Is(err, restore.ErrNeedsOperator) {
 		return enroll.ExitNeedsOperator

@@ -94,7 +94,8 @@ func newDeviceAuthorize(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "authorize NETWORK DEVICE...",
 		Short: "Authorize devices in a network",
-		Long:  "authorize gives devices access at once. To authorize a device before it tries to join, give its whole address.",
+		Long: "authorize gives devices access. The servers then send the configuration to those that are online. The command does not wait " +
+			"for that; rootctl network why checks it. To authorize a device before it tries to join, give its whole address.",
 		Example: "  rootctl network device authorize home 8a1b2c3d4e\n  rootctl network device authorize home 8a 77 laptop\n" +
 			"  rootctl network device authorize home guest --for 8h",
 		ValidArgsFunction: e.completeDevices(),
@@ -133,8 +134,7 @@ func newDeviceBlock(e *env) *cobra.Command {
 		Use:   "block NETWORK DEVICE...",
 		Short: "Block devices: revoke their access to a network",
 		Long: "block revokes the access of devices. It returns when the devices that are online have confirmed that, and names those " +
-			"that do not. Of more than ten devices, each is told to stop at once, but the others learn of only 1,000 a minute. " +
-			"They keep their names and addresses, in case you unblock them. " +
+			"that do not; the exit code is then 6. Blocked devices keep their names and addresses, in case you unblock them. " +
 			"They lose the tags and the end that an invitation or a sign-in has given them.\n\n" +
 			"A public network keeps nobody out, so block is refused there.",
 		Example:           "  rootctl network device block home laptop",

@@ -15,7 +15,8 @@ func newDeviceForget(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "forget NETWORK [DEVICE...]",
 		Short: "Remove devices from a network, with their names and addresses",
-		Long: "forget revokes the access of devices and deletes all their data. A device that still tries to join is treated like a new one.\n\n" +
+		Long: "forget revokes the access of devices and deletes all their data. A device that still tries to join is treated like a new one. " +
+			"A public network keeps nobody out, so there forget only deletes the data.\n\n" +
 			"Name the devices, or select them with the filters of list. With filters, forget shows the devices and asks first. " +
 			"--offline-for counts only the time in which the cluster was running, and leaves out devices that have never connected.\n\n" +
 			"Forgetting a blocked device ends its block, so filters leave out blocked devices unless you give --state blocked.",
@@ -118,6 +119,7 @@ func (e *env) forgetDevices(ctx context.Context, network string, names []string)
 	n, gone := result.Before, result.DevicesBefore
 	slices.SortFunc(gone, func(a, b admin.Device) int { return cmp.Compare(a.Address, b.Address) })
 	if n.Public {
+		e.change.networks = nil // no access ends, so the command must not report that the change holds
 		e.note("warning: network %s is public, so it keeps nobody out: a device that still runs is back within a minute", nameOf(n))
 	}
 	return e.printDevices(gone, func(*admin.Device) string { return "forgotten" })

@@ -1,6 +1,7 @@
 package rootctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,12 +25,11 @@ func (e *env) restricting(c *cobra.Command) *cobra.Command {
 		if err := run(cmd, args); err != nil || *noWait {
 			return err
 		}
-		for _, id := range e.change.networks {
-			if err := e.awaitDevices(cmd.Context(), id); err != nil {
-				return err
-			}
+		var first error
+		for _, id := range e.change.networks { // a gap in one network must not hide those in the others
+			first = cmp.Or(first, e.awaitDevices(cmd.Context(), id))
 		}
-		return nil
+		return first
 	}
 	return c
 }
@@ -41,8 +41,36 @@ func (e *env) noteChanged(id vl2.NetworkID) {
 	}
 }
 
+// noteRestored calls [env.noteChanged] for the networks that a restore has changed. restored may be nil.
+func (e *env) noteRestored(ctx context.Context, restored *admin.NetworksRestoration) {
+	if restored == nil {
+		return
+	}
+	for _, n := range restored.Networks.Listed {
+		if n.What == "changed" {
+			e.noteChanged(n.ID)
+		}
+	}
+	for _, d := range restored.Devices.Listed {
+		e.noteChanged(d.Network)
+	}
+	if !restored.Truncated {
+		return
+	}
+	all, err := e.rootd().Networks(ctx)
+	if err != nil {
+		e.note("warning: the devices of some networks are not checked: %v", err)
+	}
+	for i := range all {
+		e.noteChanged(all[i].ID)
+	}
+}
+
 // stalledAfter ends a wait without progress. A first policy of a large network shows none for up to 30 s.
 const stalledAfter = 45 * time.Second
+
+// errUnconfirmed ends a command with [exitUnconfirmed].
+var errUnconfirmed = errors.New("the change is stored, but not confirmed by all devices that are online")
 
 // awaitDevices waits until the changes of a network hold, and names the devices that they have not reached.
 func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
@@ -60,12 +88,12 @@ func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
 		return time.Since(progressAt) < stalledAfter
 	})
 	line.done()
-	const hint = "the servers keep sending it; rootctl status shows whether all are up, and rootctl network why checks two devices"
+	const hint = "the servers keep sending it; run the command again to check once more, and rootctl status to see whether all servers are up"
 	switch {
 	case errors.Is(err, admin.ErrNotFound): // it was deleted, and no device is left that lacks that
 		return nil
 	case err != nil:
-		return &userError{what: "the change is stored, but the devices were not checked", err: err, hint: hint}
+		return &userError{err: fmt.Errorf("%w: %w", errUnconfirmed, err), hint: hint}
 	}
 	if summary := state.Summary(); summary != "" {
 		e.note("%s", summary)
@@ -73,8 +101,8 @@ func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
 	for _, warning := range state.Warnings() {
 		e.note("warning: %s", warning)
 	}
-	if !state.Settled {
-		return &userError{what: "the change is stored, but does not hold at all devices yet", hint: hint}
+	if state.HasGaps() {
+		return &userError{err: errUnconfirmed, hint: hint}
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (s *slowRootd) Enforcement(context.Context, *admin.EnforcementQuery) (*admi
 		return &admin.Enforcement{Online: 3, Waiting: waiting}, nil
 	}
 	silent := admin.UnreachedDevice{Name: "nas", Lacks: admin.LacksConfiguration}
-	return &admin.Enforcement{Settled: true, Online: 3, Unreached: 1, Devices: []admin.UnreachedDevice{silent}}, nil
+	return &admin.Enforcement{Settled: true, Online: 3, Unreached: 1, Exposed: 1, Devices: []admin.UnreachedDevice{silent}}, nil
 }
 
 func TestCommandWaitsForTheDevices(t *testing.T) {
@@ -39,7 +39,38 @@ func TestCommandWaitsForTheDevices(t *testing.T) {
 		}
 	}
 	code, out := network("policy|set|home|-|--yes", nil, nil)
-	if code != exitOK || !strings.Contains(out, "holds at 2 of 3 devices") || !strings.Contains(out, "not confirmed by nas") {
+	if code != exitUnconfirmed || !strings.Contains(out, "holds at 2 of 3 devices") || !strings.Contains(out, "not confirmed by nas") {
 		t.Errorf("exit code %d\n%s", code, out)
+	}
+}
+
+// reportingRootd gives the same answer to each question about its devices.
+type reportingRootd struct {
+	previewingRootd
+	state admin.Enforcement
+}
+
+func (r *reportingRootd) Enforcement(context.Context, *admin.EnforcementQuery) (*admin.Enforcement, error) {
+	return &r.state, nil
+}
+
+func TestExitCodeAfterTheWait(t *testing.T) {
+	down := []string{"server m2 is down"}
+	for name, c := range map[string]struct {
+		state admin.Enforcement
+		want  int
+	}{
+		"all have confirmed":                    {admin.Enforcement{Holds: true, Online: 3}, exitOK},
+		"all are offline":                       {admin.Enforcement{Holds: true}, exitOK},
+		"a device is silent":                    {admin.Enforcement{Online: 3, Unreached: 1, Exposed: 1}, exitUnconfirmed},
+		"only the blocked one is silent":        {admin.Enforcement{Online: 3, Unreached: 1}, exitOK},
+		"the same, and the others may lack it":  {admin.Enforcement{Online: 3, Unreached: 1, Revoking: true}, exitUnconfirmed},
+		"a server without devices is down":      {admin.Enforcement{Online: 3, Unchecked: down}, exitOK},
+		"a server with a device is unreachable": {admin.Enforcement{Online: 3, Unreached: 1, Exposed: 1, Unchecked: down}, exitUnconfirmed},
+	} {
+		c.state.Settled = true
+		if code, out := networkCommands(t, &reportingRootd{state: c.state})("policy|set|home|-|--yes", nil, nil); code != c.want {
+			t.Errorf("%s: exit code %d, want %d\n%s", name, code, c.want, out)
+		}
 	}
 }

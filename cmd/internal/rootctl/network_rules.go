@@ -56,7 +56,7 @@ func newRulesSet(e *env) *cobra.Command {
 		Use:   "set NETWORK FILE",
 		Short: "Give a network a policy, or rules with their tags and capabilities",
 		Long: "set reads a policy or rules from a file, or from standard input if FILE is -. They replace whichever the network has. " +
-			"Devices that are online use them within a second. For a policy, --dry-run shows who gains and who loses access. " +
+			"It returns when the devices that are online have confirmed them. For a policy, --dry-run shows who gains and who loses access. " +
 			"A text that only declares tags adds them to a network with rules, so that devices can have them before its first policy.\n\n" +
 			"If the file has an error, set shows its line and column, and changes nothing.",
 		Example: "  echo 'laptop reaches printer on tcp/9100' | rootctl network policy set home - --dry-run\n" +

@@ -31,7 +31,8 @@ func newNetworkSet(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "set NETWORK",
 		Short: "Change the settings of a network",
-		Long: "set changes only the settings whose flags you give, and shows the differences. Devices that are online apply them within a second.\n\n" +
+		Long: "set changes only the settings whose flags you give, and shows the differences. " +
+			"It returns when the devices that are online have confirmed them.\n\n" +
 			"--add-route, --remove-route and the like change one item. --route, --pool, --dns and --assign replace the whole list; " +
 			"an empty value clears it. If no route covers the pool any more, the first new subnet becomes the pool.\n\n" +
 			"If the change cuts devices off or cannot work, set asks on a terminal, and warns in a script.",

@@ -154,7 +154,7 @@ func newOperatorRevoke(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:     "revoke NAME",
 		Short:   "Revoke an operator's certificates",
-		Long:    "revoke invalidates all certificates of an operator at all servers, and ends their connections and logins. " + cascadeHelp,
+		Long:    "revoke invalidates all certificates of an operator, and ends their connections and logins. " + cutOffHelp + cascadeHelp,
 		Example: "  rootctl operator revoke ann",
 		ValidArgsFunction: complete(func(ctx context.Context, _ string) (out []string) {
 			list, _ := e.rootd().Operators(ctx)
@@ -169,6 +169,7 @@ func newOperatorRevoke(e *env) *cobra.Command {
 			if errors.Is(err, admin.ErrNotFound) {
 				return &userError{what: "there is no operator " + args[0], hint: "see rootctl operator list"}
 			}
+			e.warnOfAbsentServers(cmd.Context(), err)
 			if e.output == "json" && len(children) > 0 && !cascade { // the output is a list, and has no room for them
 				e.note("warning: what this operator has made still works; see GET /v1/credentials/operator/%s/children, or add --cascade", args[0])
 			}

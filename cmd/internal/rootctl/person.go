@@ -30,7 +30,7 @@ func newPerson(e *env) *cobra.Command {
 	const long = "A person is an e-mail address, in whichever form you type or paste it. Their devices, invitations and API tokens have it " +
 		"as their --owner. Their operator certificates and console links have it as their name."
 	c := group("person", "List, show and block people", long, list, newPersonShow(e), e.restricting(newPersonBlock(e)), newPersonUnblock(e))
-	addFormer(c, map[string]*cobra.Command{"shut-out": newPersonBlock(e), "readmit": newPersonUnblock(e)})
+	addFormer(c, map[string]*cobra.Command{"shut-out": e.restricting(newPersonBlock(e)), "readmit": newPersonUnblock(e)})
 	return c
 }
 
@@ -127,6 +127,7 @@ func newPersonBlock(e *env) *cobra.Command {
 				e.noteChanged(id)
 			}
 			children, err := e.childrenOf(cmd.Context(), admin.CredentialName{Kind: admin.CredentialPerson, Name: q.Name}, cascade, nil)
+			e.warnOfAbsentServers(cmd.Context(), err)
 			return e.print(blockedPerson{p, children}, err, func() {
 				e.printBlocked(cmd.Context(), p)
 				e.printChildren(children)

@@ -44,7 +44,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 			"Blocked people stay blocked. The plan names each of these, and what stays although it differs.\n\n" +
 			sourceHelp + " Without BACKUP, restore takes the copy on this server.\n\n" +
 			"The backup is verified first. Nothing changes until all of it has reached the servers, and the cluster serves devices all the time. The command returns when all voters " +
-			"have the restored state.\n\n" +
+			"have the restored state, and the devices that are online have confirmed it.\n\n" +
 			"If the cluster is lost, use rootctl init --from (new machines) or rootctl recover (one server is left).",
 		Example: "  rootctl restore alice.rootd --dry-run\n  rootctl restore alice.rootd\n  rootctl restore --network home --at 14:02",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -63,7 +63,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.readmit, "readmit", false, "authorize devices again that were blocked after the backup was saved")
 	c.Flags().BoolVar(&o.forgotten, "forgotten", false, "authorize devices again that were forgotten since, but none that is blocked now")
 	c.Flags().BoolVar(&o.yes, "yes", false, "skip the confirmation prompt")
-	return c
+	return e.restricting(c)
 }
 
 // restorePlan is the plan or the result of a restore in the output of -o json.
@@ -145,6 +145,7 @@ func snapshotRestore(ctx context.Context, e *env, where string, o restoreOptions
 		return err
 	}
 	plan.Done, plan.Networks, plan.Records = true, plan.Restoration.Networks, plan.Restoration.Records
+	e.noteRestored(ctx, plan.Networks)
 	return e.print(plan, nil, func() {
 		r := plan.Restoration
 		e.fields(
@@ -295,6 +296,7 @@ func restoreNetworks(ctx context.Context, e *env, v *verified, plan *restorePlan
 			return err
 		}
 		plan.Done = true
+		e.noteRestored(ctx, plan.Networks)
 	}
 	plan.Records, plan.Networks.Records = plan.Networks.Records, nil
 	switch {

@@ -215,7 +215,8 @@ func newUpstreamRelay(e *env) *cobra.Command {
 		Long: "The relay is on by default. The install command of an invitation then adds the cluster to the device as a moon. " +
 			"If the cluster is nearer than the foreign roots, it relays the device's packets that have no direct path, " +
 			"also those of other networks. " +
-			"After off, invitations add no moon, and devices that have it return to the foreign roots within a minute.",
+			"After off, invitations add no moon. Devices that have it usually return to the foreign roots within a minute; " +
+			"the command does not check that.",
 		Example:   "  rootctl upstream relay off",
 		ValidArgs: []string{"on", "off"},
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -21,6 +21,7 @@ import (
 type countingProxy struct {
 	socket   string
 	requests atomic.Int64
+	polls    atomic.Int64 // of a command that waits for the devices; requests does not count them
 }
 
 // proxy serves a socket that leads to the first member. If hidesCommands is set, it answers their routes as an older member does.
@@ -34,7 +35,11 @@ func (s *site) proxy(hidesCommands bool) *countingProxy {
 	member := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", "rootd"
-			p.requests.Add(1)
+			if strings.HasSuffix(r.Out.URL.Path, "/enforcement") {
+				p.polls.Add(1)
+			} else {
+				p.requests.Add(1)
+			}
 			if hidesCommands {
 				r.Out.URL.Path = strings.Replace(r.Out.URL.Path, "/commands/", "/unknown/", 1)
 			}
@@ -105,6 +110,9 @@ var everydayCommands = []struct {
 	{"config|set|voters|3", 1, ""},
 }
 
+// takesAccess matches the everyday commands that wait for the devices.
+var takesAccess = regexp.MustCompile(`^network\|(set|delete|rules\|set|device\|(set|give|deauthorize|forget))\|`)
+
 func runEverydayCommand(t *testing.T, rootctl, socket, line, want string) {
 	t.Helper()
 	c := exec.CommandContext(deadline(t), rootctl, append(strings.Split(line, "|"), "--socket", socket)...)
@@ -120,9 +128,14 @@ func TestRequestsOfCommands(t *testing.T) {
 	p := s.proxy(false)
 	for _, c := range everydayCommands {
 		p.requests.Store(0)
+		p.polls.Store(0)
 		confirmations := s.confirmationsOf(func() { runEverydayCommand(t, s.bin.rootctl(), p.socket, c.line, c.output) })
 		if requests := p.requests.Load(); requests != c.requests || confirmations != 1 {
 			t.Errorf("%s: %d requests and %d confirmations, want %d and 1", c.line, requests, confirmations, c.requests)
+		}
+		mustWait := takesAccess.MatchString(c.line) && !strings.Contains(c.line, "--dry-run")
+		if polls := p.polls.Load(); (polls > 0) != mustWait {
+			t.Errorf("%s: %d questions about the devices", c.line, polls)
 		}
 	}
 }
