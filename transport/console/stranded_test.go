@@ -53,7 +53,8 @@ func TestStrandedDevicesAreNamed(t *testing.T) {
 			t.Errorf("%s does not wait for a confirmation that names the camera; calls: %q\n%s", action, source.called, page)
 		}
 		form.Del(reviewField)
-		if ask(t, c, http.MethodPost, web.URL+"/servers", form); !slices.Contains(source.called, action) {
+		ask(t, c, http.MethodPost, web.URL+"/servers", form)
+		if !slices.Contains(source.called, action) {
 			t.Errorf("%s is not made after its confirmation; calls: %q", action, source.called)
 		}
 	}
