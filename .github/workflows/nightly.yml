@@ -39,7 +39,7 @@ jobs:
         with:
           go-version-file: go.mod
       - name: Get ZeroTier's released client
-        if: contains(fromJSON('["e2e", "e2e-gateways", "lab", "compare", "bulk", "release", "timed"]'), matrix.part)
+        if: contains(fromJSON('["e2e", "e2e-machines", "e2e-gateways", "lab", "compare", "bulk", "release", "timed"]'), matrix.part)
         run: |
           program=$(.ci/zerotier "$RUNNER_TEMP/zerotier")
           echo "ROOTD_ZEROTIER_ONE=$program" >>"$GITHUB_ENV"

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -29,9 +31,30 @@ func (e *env) restricting(c *cobra.Command) *cobra.Command {
 		for _, id := range e.change.networks { // a gap in one network must not hide those in the others
 			first = cmp.Or(first, e.awaitDevices(cmd.Context(), id))
 		}
+		if first != nil && cmd.Context().Err() == nil && takesNoAccess(cmd) {
+			e.note("warning: %v", first)
+			return nil
+		}
 		return first
 	}
 	return c
+}
+
+// flagsThatKeepAccess are those of network set and device set that forbid nothing. A device that lacks such a change is no risk.
+var flagsThatKeepAccess = []string{
+	"name", "note", "watch", "mtu", "dns", "dns-domain", "pool", "assign", "auto-assign", "address", "broadcast", "multicast-limit", "relay",
+}
+
+func takesNoAccess(cmd *cobra.Command) bool {
+	hasSome, hasOthers := false, false
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if !f.Changed || f.Name == "yes" || f.Name == "show-devices" {
+			return
+		}
+		keeps := slices.Contains(flagsThatKeepAccess, strings.TrimPrefix(strings.TrimPrefix(f.Name, "add-"), "remove-"))
+		hasSome, hasOthers = hasSome || keeps, hasOthers || !keeps
+	})
+	return cmd.Name() == "set" && hasSome && !hasOthers
 }
 
 // noteChanged records that the running command has changed a network or its devices.

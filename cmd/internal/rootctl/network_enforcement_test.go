@@ -74,3 +74,25 @@ func TestExitCodeAfterTheWait(t *testing.T) {
 		}
 	}
 }
+
+// Scripts from before the wait must not fail because of a silent device, if their change forbids nothing.
+func TestOnlyALossOfAccessMustBeConfirmed(t *testing.T) {
+	for line, mustBeConfirmed := range map[string]bool{
+		"network set --mtu 1400 --yes":                      false,
+		"network set --add-dns 10.20.0.5":                   false,
+		"network device set --address 10.20.0.9 --note nas": false,
+		"network set --mtu 1400 --public=false":             true,
+		"network set --remove-route 10.20.0.0/16":           true,
+		"network device set --remove-tag role":              true,
+		"network device forget --yes":                       true,
+		"network policy set --yes":                          true,
+	} {
+		cmd, flags, err := newRoot(&env{getenv: func(string) string { return "" }}).Find(strings.Fields(line))
+		if err == nil {
+			err = cmd.ParseFlags(flags)
+		}
+		if err != nil || takesNoAccess(cmd) == mustBeConfirmed {
+			t.Errorf("%s: takes no access: %t, %v", line, takesNoAccess(cmd), err)
+		}
+	}
+}

@@ -367,7 +367,7 @@ func (s *site) office() []*device {
 		s.ctl("network", "device", "name", "home", all[i].id.Address.String(), name)
 		all[i].join(s.T, s.home)
 	}
-	s.ctl("network", "device", "give", "home", "laptop", "ann@example.net")
-	s.ctl("network", "device", "give", "home", "phone", "ben@example.net")
+	s.ctl("network", "device", "give", "home", "laptop", "ann@example.net", "--no-wait") // these devices confirm nothing
+	s.ctl("network", "device", "give", "home", "phone", "ben@example.net", "--no-wait")
 	return all
 }

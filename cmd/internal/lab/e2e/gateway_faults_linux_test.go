@@ -444,8 +444,8 @@ func (o *office) awaitForwarding(used, idle func() int) {
 	})
 }
 
-// TestGatewaySwitchIsInvisible: systems that never learn another MAC follow each switch without a loss, under a policy and beside a
-// bridge. Without a gateway, their packets go nowhere.
+// TestGatewaySwitchIsInvisible: systems that ignore announcements lose nothing at a switch, under a policy and beside a bridge. They stay
+// with a working gateway until their ARP entry ends, and leave a blocked one at once. Without a gateway, their packets go nowhere.
 func TestGatewaySwitchIsInvisible(t *testing.T) {
 	inOffice(t, func(o *office) {
 		o.members[0].must("echo 'laptop, tablet reach %s on icmp' >/run/policy", officeLAN)
@@ -456,14 +456,17 @@ func TestGatewaySwitchIsInvisible(t *testing.T) {
 			o.laptop.until("ping -c 1 -W 1 " + printerIP)
 			o.laptop.must("ip neigh flush all; ping -c 3 -i 0.3 -w 10 %s; %s", printerIP, o.sendsTo(printerIP, o.pi1))
 		}
-		o.freezeNextHop(o.laptop, printerIP)
-		o.freezeNextHop(o.tablet, printerIP)
 		forwarded := []func() int{countForwarded(o.pi1, printerIP), countForwarded(o.pi2, printerIP)}
 		switches := numberFromEnv(t, "ROOTD_GATEWAY_TRIALS", 4)
 		end := o.pingPrinter(20 * time.Millisecond)
 		for i := range switches {
 			next := (i + 1) % 2
+			o.freezeNextHop(o.laptop, printerIP)
+			o.freezeNextHop(o.tablet, printerIP)
 			o.ctl(fmt.Sprintf(`network set home --yes --add-route "%s through pi%d else pi%d"`, officeLAN, next+1, 2-next))
+			o.awaitForwarding(forwarded[1-next], forwarded[next]) // the packets could belong to a route that was set by hand
+			o.laptop.must("ip neigh flush nud permanent")
+			o.tablet.must("ip neigh flush nud permanent")
 			o.awaitForwarding(forwarded[next], forwarded[1-next])
 		}
 		t.Logf("figure: %d planned switches with frozen ARP entries, %d pings", switches, end())
@@ -476,8 +479,11 @@ func TestGatewaySwitchIsInvisible(t *testing.T) {
 		o.members[0].until("%s network why home laptop %s icmp | grep -v 'another device' | grep 'through pi2'", o.rootctl(), printerIP)
 
 		direct := countDirect(o.laptop, printerIP)
-		o.ctl("network device deauthorize home pi1 --yes")
+		o.laptop.until("%s", o.sendsTo(printerIP, o.pi2))
+		o.freezeNextHop(o.laptop, printerIP)
 		o.ctl("network device deauthorize home pi2 --yes")
+		o.laptop.until("ping -c 1 -W 1 " + printerIP)
+		o.ctl("network device deauthorize home pi1 --yes")
 		o.laptop.until("! ping -c 5 -W 1 " + printerIP)
 		if n := direct(); n > 0 {
 			t.Errorf("without a gateway, %d packets have left directly", n)

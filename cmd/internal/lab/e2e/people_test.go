@@ -128,7 +128,7 @@ func TestReplaceDevice(t *testing.T) {
 	}
 	answers(vl1.ErrorAccessDenied, 0)
 
-	s.ctl("restore", backup, "--network", "HOME", "--readmit", "--yes")
+	s.refuses("stored, but not confirmed", "restore", backup, "--network", "HOME", "--readmit", "--yes") // these devices confirm nothing
 	s.says(old.Address.String(), "network", "device", "show", "home", ip)
 	answers(0, vl1.ErrorAccessDenied)
 }

@@ -109,7 +109,7 @@ func TestSignIn(t *testing.T) {
 	eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "expired") })
 	signsIn(ann, http.StatusForbidden, "belongs to another person", s.signInPage(phone))
 
-	s.says("with 1 device", "person", "shut-out", "Ann@example.net")
+	s.says("with 1 device", "person", "shut-out", "Ann@example.net", "--no-wait") // the devices confirm nothing
 	signsIn(ann, http.StatusForbidden, "may not join", otherPage)
 	s.ctl("person", "readmit", "ann@example.net")
 	if code, _ := laptop.join(t, s.home); code != vl1.ErrorAccessDenied {
