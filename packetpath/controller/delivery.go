@@ -44,7 +44,7 @@ type delivery struct {
 	edition edition  // of the first of those pushes
 	retries int      // so far
 
-	firstSent time.Time // zero: nothing was sent yet
+	firstSent time.Time // plus the time for which that push keeps the device busy; zero: nothing was sent yet
 
 	stage stage
 	due   time.Time // while it is waiting
@@ -245,7 +245,7 @@ func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 		pauses := schedules[d.reasons.leading()].retries
 		d.since = 0
 		if d.firstSent.IsZero() {
-			d.firstSent = now
+			d.firstSent = now.Add(busyFor)
 		}
 		if d.retries >= len(pauses) {
 			q.remove(d)

@@ -66,6 +66,7 @@ func (c *Controller) Enforcement(ctx context.Context, query *admin.EnforcementQu
 		return nil, netadmin.NotFound(q.Network)
 	}
 	slices.SortFunc(all.Devices, func(a, b admin.UnreachedDevice) int { return cmp.Compare(a.Address, b.Address) })
+	all.Devices = slices.Compact(all.Devices) // two members report a device that is moving between them
 	all.Devices = all.Devices[:min(len(all.Devices), admin.MaxUnreachedListed)]
 	for i := range all.Devices {
 		all.Devices[i].Name = state.Networks.DeviceOrEmpty(q.Network, all.Devices[i].Address).Name

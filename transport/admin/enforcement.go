@@ -102,7 +102,7 @@ func (e *Enforcement) Warnings() (all []string) {
 			all = append(all, fmt.Sprintf(kind.text, human.ListOf(names[:min(len(names), mostNamed)], len(names))))
 		}
 	}
-	if more := e.Unreached - len(e.Devices); more > 0 {
+	if more := e.Unreached - len(e.Devices); more > 0 && len(e.Devices) == MaxUnreachedListed {
 		all = append(all, fmt.Sprintf("not confirmed by %d further devices", more))
 	}
 	for _, why := range e.Unchecked {

@@ -130,6 +130,6 @@ func TestWhatATokenHasOpenedEnds(t *testing.T) {
 	}
 	s.ctl("network", "device", "authorize", "home", address)
 
-	s.ctl("network", "delete", "home", "--yes")
+	s.ctl("network", "delete", "home", "--yes", "--no-wait") // the device confirms nothing
 	v.gets(http.StatusUnauthorized, "", "POST /v1/networks", `{"id": "`+home+`"}`, bearer...)
 }

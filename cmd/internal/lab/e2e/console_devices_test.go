@@ -157,7 +157,7 @@ func (s *site) firm() []*device {
 		d.hello(s.T)
 		d.join(s.T, s.home)
 	}
-	s.ctl("network", "set", "office", "--add-route", "192.168.1.0/24 through router", "--yes")
+	s.ctl("network", "set", "office", "--add-route", "192.168.1.0/24 through router", "--yes", "--no-wait") // the devices confirm nothing
 	// A member answers a device before the log has its identity.
 	eventually(s.T, "the log has the identities of all devices", func() bool {
 		var listed []admin.Device

@@ -160,7 +160,8 @@ func (d *disaster) streamChange(n int) string {
 	case 3:
 		return "network rules set home --yes " + d.write("home.policy", fmt.Sprintf("%sguests reach laptop on tcp/%d\n", officePolicy, 8000+round))
 	case 4:
-		return fmt.Sprintf(`network set home --yes --add-route "172.20.%d.0/24 through pi1 or pi2"`, round)
+		// Clients stand still while they apply routes, on a busy machine for longer than the command waits.
+		return fmt.Sprintf(`network set home --yes --no-wait --add-route "172.20.%d.0/24 through pi1 or pi2"`, round)
 	case 5:
 		return fmt.Sprintf("sign-in network home --domain example.net --email guest-%d@example.org", round)
 	case 6:
