@@ -97,8 +97,8 @@ func TestDevicesInBrowser(t *testing.T) {
 		t.Errorf("a time is not in the zone of the browser: %s", b.evaluate(`document.querySelector("time").outerHTML`))
 	}
 
-	s.ctl("network", "rules", "set", "office", saved(t, "tag role is staff or guest or server\nstaff reach nas on smb\n"), "--yes")
-	s.ctl("network", "device", "set", "office", "nas", "router", "printer", "--add-tag", "role=server")
+	s.ctl("network", "rules", "set", "office", saved(t, "tag role is staff or guest or server\nstaff reach nas on smb\n"), "--yes", "--no-wait")
+	s.ctl("network", "device", "set", "office", "nas", "router", "printer", "--add-tag", "role=server", "--no-wait")
 	b.job("see who has changed the policy, and what it was before", func() {
 		b.click(`header a[href="/changes"]`)
 		b.load(chromedp.Click(`(//tr[contains(., "policy")]//a[contains(@href, "?id=")])[1]`))
