@@ -120,7 +120,7 @@ func TestDevicesInBrowser(t *testing.T) {
 	b.shows("Find devices")
 	b.inspect("manual")
 
-	s.says("(tablet-09) forgotten", "network", "device", "forget", "office", "--offline-for", "90d", "--yes")
+	s.says("(tablet-09) forgotten", "network", "device", "forget", "office", "--offline-for", "90d", "--yes", "--no-wait")
 	s.decode(&given, "network", "device", "list", "office")
 	if len(given) != 40 {
 		t.Errorf("%d devices are left, want 39 and the one that was refused", len(given))
