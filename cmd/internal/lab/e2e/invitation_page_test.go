@@ -1,8 +1,10 @@
 package e2e_test
 
 import (
+	"encoding/binary"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -20,13 +22,23 @@ func (d *device) confirmConfigurations(t *testing.T) {
 			select {
 			case p := <-d.heard:
 				if p.Verb() == vl1.VerbNetworkConfig {
-					d.send(append(vl1.AppendOK(d.Packet(vl1.VerbOK), vl1.VerbEcho, p.ID()), p.Payload()[:16]...))
+					d.send(append(vl1.AppendOK(d.Packet(vl1.VerbOK), vl1.VerbEcho, p.ID()), confirmationOf(p)...))
 				}
 			case <-t.Context().Done():
 				return
 			}
 		}
 	})
+}
+
+// confirmationOf returns the IDs of the network and of the update in a pushed configuration. An unsigned one has that of its packet.
+func confirmationOf(p vl1.Packet) []byte {
+	chunk := p.Payload()
+	network, trailer := slices.Clone(chunk[:8]), chunk[10+binary.BigEndian.Uint16(chunk[8:]):]
+	if len(trailer) == 0 {
+		return binary.BigEndian.AppendUint64(network, p.ID())
+	}
+	return append(network, trailer[1:9]...)
 }
 
 func TestInvitationPageEndsAfterTheConfirmation(t *testing.T) {

@@ -42,6 +42,8 @@ var scenarios = map[string]scenario{
 			{at: "sudo zerotier-cli join", on: "laptop", until: "200 join"},
 			{at: "sudo rootctl network device list", on: "fra1", do: func(r *reader) { r.ask("8a1b2c3d4e", "77aa00bb11") }},
 			{at: "sudo rootctl network device list home --watch", replace: []string{"--watch", "--watch & sleep 1; kill $!"}},
+			{at: "sudo rootctl network device set home lb1", before: `for n in 1 2; do
+				rootctl network device authorize home 1b0000000$n; rootctl network device name home 1b0000000$n lb$n; done`},
 			{at: "# home.rules", save: "/release/home.rules", before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop"},
 			{at: "sudo rootctl network adopt", before: `id=$(cut -d: -f1 /var/lib/rootd/identity.public)
 				mkdir -p /var/lib/zerotier-one/controller.d/network; echo '{"id":"'$id'000001","name":"office"}' >/var/lib/zerotier-one/controller.d/network/${id}000001.json`},
@@ -359,6 +361,7 @@ func (r *reader) ask(names ...string) {
 	for i, d := range r.devices(len(names)) {
 		d.hello(r.T)
 		d.join(r.T, id)
+		d.confirmConfigurations(r.T)
 		r.words = append(r.words, names[i], d.id.Address.String())
 	}
 }
