@@ -1,14 +1,17 @@
 package rootctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl2"
@@ -24,14 +27,34 @@ func (e *env) restricting(c *cobra.Command) *cobra.Command {
 		if err := run(cmd, args); err != nil || *noWait {
 			return err
 		}
-		for _, id := range e.change.networks {
-			if err := e.awaitDevices(cmd.Context(), id); err != nil {
-				return err
-			}
+		var first error
+		for _, id := range e.change.networks { // a gap in one network must not hide those in the others
+			first = cmp.Or(first, e.awaitDevices(cmd.Context(), id))
 		}
-		return nil
+		if first != nil && cmd.Context().Err() == nil && takesNoAccess(cmd) {
+			e.note("warning: %v", first)
+			return nil
+		}
+		return first
 	}
 	return c
+}
+
+// flagsThatKeepAccess are those of network set and device set that forbid nothing. A device that lacks such a change is no risk.
+var flagsThatKeepAccess = []string{
+	"name", "note", "watch", "mtu", "dns", "dns-domain", "pool", "assign", "auto-assign", "address", "broadcast", "multicast-limit", "relay",
+}
+
+func takesNoAccess(cmd *cobra.Command) bool {
+	hasSome, hasOthers := false, false
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if !f.Changed || f.Name == "yes" || f.Name == "show-devices" {
+			return
+		}
+		keeps := slices.Contains(flagsThatKeepAccess, strings.TrimPrefix(strings.TrimPrefix(f.Name, "add-"), "remove-"))
+		hasSome, hasOthers = hasSome || keeps, hasOthers || !keeps
+	})
+	return cmd.Name() == "set" && hasSome && !hasOthers
 }
 
 // noteChanged records that the running command has changed a network or its devices.
@@ -41,8 +64,36 @@ func (e *env) noteChanged(id vl2.NetworkID) {
 	}
 }
 
+// noteRestored calls [env.noteChanged] for the networks that a restore has changed. restored may be nil.
+func (e *env) noteRestored(ctx context.Context, restored *admin.NetworksRestoration) {
+	if restored == nil {
+		return
+	}
+	for _, n := range restored.Networks.Listed {
+		if n.What == "changed" {
+			e.noteChanged(n.ID)
+		}
+	}
+	for _, d := range restored.Devices.Listed {
+		e.noteChanged(d.Network)
+	}
+	if !restored.Truncated {
+		return
+	}
+	all, err := e.rootd().Networks(ctx)
+	if err != nil {
+		e.note("warning: the devices of some networks are not checked: %v", err)
+	}
+	for i := range all {
+		e.noteChanged(all[i].ID)
+	}
+}
+
 // stalledAfter ends a wait without progress. A first policy of a large network shows none for up to 30 s.
 const stalledAfter = 45 * time.Second
+
+// errUnconfirmed ends a command with [exitUnconfirmed].
+var errUnconfirmed = errors.New("the change is stored, but not confirmed by all devices that are online")
 
 // awaitDevices waits until the changes of a network hold, and names the devices that they have not reached.
 func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
@@ -60,12 +111,12 @@ func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
 		return time.Since(progressAt) < stalledAfter
 	})
 	line.done()
-	const hint = "the servers keep sending it; rootctl status shows whether all are up, and rootctl network why checks two devices"
+	const hint = "the servers keep sending it; run the command again to check once more, and rootctl status to see whether all servers are up"
 	switch {
 	case errors.Is(err, admin.ErrNotFound): // it was deleted, and no device is left that lacks that
 		return nil
 	case err != nil:
-		return &userError{what: "the change is stored, but the devices were not checked", err: err, hint: hint}
+		return &userError{err: fmt.Errorf("%w: %w", errUnconfirmed, err), hint: hint}
 	}
 	if summary := state.Summary(); summary != "" {
 		e.note("%s", summary)
@@ -73,8 +124,8 @@ func (e *env) awaitDevices(ctx context.Context, id vl2.NetworkID) error {
 	for _, warning := range state.Warnings() {
 		e.note("warning: %s", warning)
 	}
-	if !state.Settled {
-		return &userError{what: "the change is stored, but does not hold at all devices yet", hint: hint}
+	if state.HasGaps() {
+		return &userError{err: errUnconfirmed, hint: hint}
 	}
 	return nil
 }

@@ -97,8 +97,8 @@ func TestDevicesInBrowser(t *testing.T) {
 		t.Errorf("a time is not in the zone of the browser: %s", b.evaluate(`document.querySelector("time").outerHTML`))
 	}
 
-	s.ctl("network", "rules", "set", "office", saved(t, "tag role is staff or guest or server\nstaff reach nas on smb\n"), "--yes")
-	s.ctl("network", "device", "set", "office", "nas", "router", "printer", "--add-tag", "role=server")
+	s.ctl("network", "rules", "set", "office", saved(t, "tag role is staff or guest or server\nstaff reach nas on smb\n"), "--yes", "--no-wait")
+	s.ctl("network", "device", "set", "office", "nas", "router", "printer", "--add-tag", "role=server", "--no-wait")
 	b.job("see who has changed the policy, and what it was before", func() {
 		b.click(`header a[href="/changes"]`)
 		b.load(chromedp.Click(`(//tr[contains(., "policy")]//a[contains(@href, "?id=")])[1]`))
@@ -120,7 +120,7 @@ func TestDevicesInBrowser(t *testing.T) {
 	b.shows("Find devices")
 	b.inspect("manual")
 
-	s.says("(tablet-09) forgotten", "network", "device", "forget", "office", "--offline-for", "90d", "--yes")
+	s.says("(tablet-09) forgotten", "network", "device", "forget", "office", "--offline-for", "90d", "--yes", "--no-wait")
 	s.decode(&given, "network", "device", "list", "office")
 	if len(given) != 40 {
 		t.Errorf("%d devices are left, want 39 and the one that was refused", len(given))
@@ -157,7 +157,7 @@ func (s *site) firm() []*device {
 		d.hello(s.T)
 		d.join(s.T, s.home)
 	}
-	s.ctl("network", "set", "office", "--add-route", "192.168.1.0/24 through router", "--yes")
+	s.ctl("network", "set", "office", "--add-route", "192.168.1.0/24 through router", "--yes", "--no-wait") // the devices confirm nothing
 	// A member answers a device before the log has its identity.
 	eventually(s.T, "the log has the identities of all devices", func() bool {
 		var listed []admin.Device
