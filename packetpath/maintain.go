@@ -263,7 +263,7 @@ func (w *worker) warm(s *session.Session, at *session.Path) {
 		return
 	}
 	// This member may be unable to receive. Then the peer must not return to a path that it has dropped.
-	inDoubt := at.Missed.Add(1) > 1 || w.Link != nil && !w.AttachedHere(s, at.IsIPv6())
+	inDoubt := at.Missed.Add(1) > 1 || (w.Link != nil && !w.AttachedHere(s, at.IsIPv6()))
 	if inDoubt {
 		w.Inc(KeepWarmSent)
 		w.EchoAsRelayed(s, at)

@@ -119,7 +119,8 @@ func TestPartnersAreResetWhenADeviceReturnsElsewhere(t *testing.T) {
 				time.Sleep(10 * time.Second)
 			}
 			isForRestart := func(r admin.Reset) bool { return r.Reason == "peer_restarted" }
-			if resets := l.root.Resets(partner.ID.Address); slices.ContainsFunc(resets, isForRestart) != returns || !returns && len(resets) > 0 {
+			resets := l.root.Resets(partner.ID.Address)
+			if slices.ContainsFunc(resets, isForRestart) != returns || (!returns && len(resets) > 0) {
 				t.Errorf("the device returns: %t; its partner has the resets %v", returns, resets)
 			}
 		})

@@ -246,7 +246,8 @@ func TestAStandbyLearnsTheNewAddressWhileItMeasuresThePeer(t *testing.T) {
 		moved.live(4 * time.Second)
 		l.nodes[0].Stop()
 		l.lose(1)
-		if moved.live(2 * time.Second); len(moved.redirects) == 0 { // it ignores the offer that comes first
+		moved.live(2 * time.Second) // it ignores the offer that comes first
+		if len(moved.redirects) == 0 {
 			t.Error("the new address got no redirect from the standby")
 		}
 	})

@@ -39,7 +39,7 @@ func (t *test) advance(p *TestedPath, o *Orders, now int64) (order TestOrder) {
 	switch {
 	case t.sinceMs == 0:
 		return 0
-	case now < t.dueMs:
+	case now < t.dueMs: // the answer may still come
 	case t.echoes > 0 && p.HeardMs >= t.sinceMs:
 		t.sinceMs = 0
 		return Passed

@@ -71,7 +71,7 @@ func (fs *Failures) Concerning(r *Record, isOldClient, isWithdrawn bool, now int
 		mayRelayElsewhere := !r.RelaysHere(now) && !(isWithdrawn && now-since > f.ms-timing.KeepaliveOverdue)
 		hasTurnedAway := r.has(flagRegular) && since < timing.Alive
 		concerns := [ScopeCount]bool{
-			FormerUsers: r.HasFormer(f.member) || mayRelayElsewhere && (hasTurnedAway || r.hadJustCome(f.ms)),
+			FormerUsers: r.HasFormer(f.member) || (mayRelayElsewhere && (hasTurnedAway || r.hadJustCome(f.ms))),
 			OldClients:  isOldClient,
 			Unattached:  mayRelayElsewhere,
 			AllDevices:  !isWithdrawn || !r.RelaysHere(now),

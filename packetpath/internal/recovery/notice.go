@@ -25,7 +25,7 @@ func (n *notice) advance(o *Orders, now int64) (due Set) {
 	}
 	allowedMs := max(n.sentMs+RetryAfter, n.refillMs+cost-allowance)
 	switch {
-	case n.pending == 0:
+	case n.pending == 0: // only the allowance must be kept
 	case now < allowedMs:
 		o.lookAt(allowedMs)
 	default:

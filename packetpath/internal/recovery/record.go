@@ -61,7 +61,7 @@ func (r *Record) NoteKeepalive(v6 bool, now int64) {
 	since := r.SinceKeepalive(now)
 	r.keepalive.Store(uint32(now))
 	r.set(flagIPv6, v6)
-	isSlow := isSlowTick(since) || r.has(flagSlow) && isSlowTick(since/2) // a HELLO has taken the place of one, or one was lost
+	isSlow := isSlowTick(since) || (r.has(flagSlow) && isSlowTick(since/2)) // a HELLO has taken the place of one, or one was lost
 	r.set(flagSlow, isSlow)
 	r.set(flagRegular, !isSlow)
 }

@@ -168,7 +168,8 @@ func (s *search) seek(w *Whereabouts, hasTurn bool, o *Orders, now int64) Search
 
 // wait has the next step taken at a time, or asks for a turn if that has come.
 func (s *search) wait(dueMs int64, o *Orders, now int64) {
-	if o.NeedsTurn = dueMs <= now; o.NeedsTurn {
+	o.NeedsTurn = dueMs <= now
+	if o.NeedsTurn {
 		dueMs = now + SearchFor
 	}
 	o.lookAt(dueMs)

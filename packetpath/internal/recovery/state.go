@@ -88,7 +88,7 @@ func Step(s *State, e Event, f *Facts, now int64) (o Orders) {
 		s.reset.offer(e.Reason, now)
 	case Returned:
 		s.notice.pending |= e.Reason.Set()
-	case Due, CallTurn:
+	case Due, CallTurn: // they begin nothing
 	}
 
 	for family := range s.tests {
@@ -113,8 +113,8 @@ func (s *State) resetStranded(f *Facts, o *Orders, now int64) {
 	switch {
 	case o.Search&Offer != 0 && !s.IsOffering():
 		s.reset.offer(why, now)
-	case o.Search&Arrived == 0 || s.search.plan == AfterRestart:
-	case s.IsOffering() && f.Line.ProvedMs >= s.search.sinceMs:
+	case o.Search&Arrived == 0 || s.search.plan == AfterRestart: // it has not arrived, or has no dead path
+	case s.IsOffering() && f.Line.ProvedMs >= s.search.sinceMs: // the offer was its reset
 	default:
 		s.reset.phase = idle
 		o.Search |= OweReset

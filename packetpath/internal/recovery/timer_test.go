@@ -24,7 +24,7 @@ func TestTimerAgainstModel(t *testing.T) {
 			})
 			delay := random.Int64N(10 * timing.Second)
 			model[device] = timer.Add(Alarm{Device: device}, now+delay)
-			if late := model[device] - now - delay; late > TimerTick || late < 0 && delay <= timing.KeepaliveOverdue {
+			if late := model[device] - now - delay; late > TimerTick || (late < 0 && delay <= timing.KeepaliveOverdue) {
 				t.Fatalf("seed %d: an alarm in %d ms is %d ms late", seed, delay, late)
 			}
 

@@ -37,7 +37,7 @@ func (l *Loop) checkKeepalive(device vl1.Address) {
 		s.Recovery.CountAsKeepalive(at.Answered.Load())
 	}
 	hasCome := s.RelaysHere(l.Now)
-	if s.Leaves(at, l.Now) || !hasCome && l.IsBehind() {
+	if s.Leaves(at, l.Now) || (!hasCome && l.IsBehind()) {
 		return
 	}
 

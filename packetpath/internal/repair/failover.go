@@ -169,7 +169,7 @@ func (c *Failover) watchLog(state *fsm.State) {
 		// An endpoint that closes again while it still counts as closed gets no new verdict, but the member ends its epoch.
 		m, isMember := state.Member(id)
 		hasEnded := !isMember || m.Status == fsm.StatusDown || is.epoch != was.epoch
-		if is.closed&^was.closed != 0 || is.closed != 0 && hasEnded {
+		if is.closed&^was.closed != 0 || (is.closed != 0 && hasEnded) {
 			c.w.AddFailure(recovery.EndpointClosed, id) // the log has such devices here, so no failover would move them
 		}
 		if !hasEnded {
@@ -309,7 +309,8 @@ func (w *Worker) queueLost(state *fsm.State, all []lost) {
 	})
 	for _, o := range all {
 		t := task{Event: recovery.Event{Kind: recovery.Stranded, Plan: o.plan, IsLate: o.isLate}, device: o.device, of: o.of, families: o.families}
-		if t.isCounted = o.of.isLogged.Load() && !o.isLate; t.isCounted {
+		t.isCounted = o.of.isLogged.Load() && !o.isLate
+		if t.isCounted {
 			o.of.count(func(r *FailoverReport) { r.Peers++ })
 		}
 

@@ -78,7 +78,7 @@ func servedBefore(state *fsm.State, r *table.Record, self table.MemberID) (yes b
 		if ok && at != self {
 			return false // another member serves it
 		}
-		yes = yes || at == self && placement.EndpointOf(r, v6).IsValid()
+		yes = yes || (at == self && placement.EndpointOf(r, v6).IsValid())
 	}
 	return yes && r.LastSeen > state.RestoredSeconds()
 }

@@ -105,7 +105,8 @@ func (l *Loop) locate(d *device) (w recovery.Whereabouts) {
 		w.HeardMs = route.Heard.Load()
 	}
 	d.near = l.standbys.Path(d.address)
-	if route != nil && l.Now-w.HeardMs < heardHere {
+	isOnlyWay := d.near == nil && !w.HasOtherRoot // its NAT may still be open
+	if route != nil && (l.Now-w.HeardMs < heardHere || isOnlyWay) {
 		d.near = route
 	}
 	w.HasPath = d.near != nil
@@ -115,7 +116,7 @@ func (l *Loop) locate(d *device) (w recovery.Whereabouts) {
 func (l *Loop) holder(state *fsm.State, rec *table.Record) (h recovery.Holder) {
 	for _, v6 := range [2]bool{false, true} {
 		switch member, isAttached := state.Attached(rec, v6); {
-		case !isAttached:
+		case !isAttached: // the other family decides
 		case member == l.Member:
 			return recovery.ThisMember
 		case l.Around.Hears(member):
@@ -269,7 +270,8 @@ func (w *Worker) ExpirePrepared(shard int) {
 		return
 	}
 	w.Prepared.Each(shard, func(s *session.Session) {
-		if since := s.Recovery.SinceCalled(w.Now); since > KnownPeersReturnIn || since > timing.Tick && !s.Marks.Has(session.MarkAssumed) {
+		since := s.Recovery.SinceCalled(w.Now)
+		if since > KnownPeersReturnIn || (since > timing.Tick && !s.Marks.Has(session.MarkAssumed)) {
 			w.Prepared.Remove(s)
 		}
 	})
@@ -290,7 +292,8 @@ func (l *Loop) greet(s *session.Session, endpoints []netip.AddrPort, isPrepared 
 func (l *Loop) redirect(d *device, s *session.Session) {
 	redirect := core.Redirect{Gone: l.goneEndpoints(d)}
 	if at := d.near; at != nil {
-		if redirect.To = l.ownEndpoints(at, at.IsIPv6()); redirect.To == nil { // a second endpoint would make the client drop the first
+		redirect.To = l.ownEndpoints(at, at.IsIPv6()) // a second endpoint would make the client drop the first
+		if redirect.To == nil {
 			return
 		}
 		l.SendRedirect(at.Origin, s, redirect)
@@ -368,7 +371,8 @@ func (l *Loop) pin(d *device, orders recovery.SearchOrders) {
 		case redirect.To == nil:
 			continue
 		case orders&recovery.FirstPin != 0: // the device may have come without a redirect
-			if redirect.Gone = l.goneEndpoints(d); redirect.Gone != nil {
+			redirect.Gone = l.goneEndpoints(d)
+			if redirect.Gone != nil {
 				redirect.To = append(redirect.To, redirect.To...) // after those, its path starts again with a low priority
 			}
 		case orders&recovery.LastPin != 0 && d.families[1-i] && paths[1-i] == nil:

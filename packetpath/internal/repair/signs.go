@@ -97,14 +97,14 @@ func (w *Worker) NoteLeft(s *session.Session, v6 bool) {
 // old path has stopped answering, as after a restart of the router.
 func (w *Worker) NoteNewPath(s *session.Session, at, before *session.Path) {
 	switch {
-	case s.IsProbe() || w.IsRoot(s.ID):
-	case at.TCP || before != nil && before.TCP:
+	case s.IsProbe() || w.IsRoot(s.ID): // it has no peers
+	case at.TCP || (before != nil && before.TCP):
 		w.noteConnection(s, at, before)
 	case before == nil:
 		if w.isLoggedAtOtherIP(s, at) {
 			w.noteRoam(s, at)
 		}
-	case before.Addr == at.Addr || w.Now-before.Heard.Load() > timing.PathExpiry:
+	case before.Addr == at.Addr || w.Now-before.Heard.Load() > timing.PathExpiry: // no peer has a dead path to it
 	case !s.HasOtherPathFromIP(at):
 		w.SwitchTo(s, at)
 		w.noteRoam(s, at)
@@ -243,6 +243,7 @@ func (w *Worker) reopenNAT(s *session.Session) {
 			}
 		}
 	case at == nil || !at.Unanswered() || at.TCP || w.Now-at.Heard.Load() > core.ReopenFor || s.Leaves(at, w.Now):
+		return // it answers, or a closed NAT is not the cause
 	case w.AttachedHere(s, at.IsIPv6()) && w.invite(s, at.IsIPv6(), w.ArrivedBy(at)):
 		s.NoteInvited(w.Now)
 	}

@@ -44,7 +44,7 @@ func TestChoiceOfStories(t *testing.T) {
 		"-stories faults/ -seeds 3-4":          "kill 3, kill 4",
 		"-stories kill,open":                   "kill 1, crash 1 must fail",
 		"-stories open/crash.txt":              "crash 1",
-		"-stories failover -without passed_on": "failover 1 without passed_on",
+		"-stories failover -without peer_roamed": "failover 1 without peer_roamed",
 		"-stories failover -device pc":         "failover 1",
 	} {
 		if got, err := runsOf(strings.Fields(line)...); err != nil || got != want {
