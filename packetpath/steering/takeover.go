@@ -3,6 +3,7 @@ package steering
 import (
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/problem"
@@ -10,7 +11,7 @@ import (
 )
 
 // ListProblems returns a problem for each other root whose clients this member has taken over, one if it gives up its own, and those
-// of its capacity.
+// of its capacity and its repairs.
 func (s *Steering) ListProblems() []problem.Problem {
 	all := otherRootProblems(s.root.OtherRoots(), s.root.TakesOver())
 	if s.root.StepsBack() {
@@ -18,6 +19,7 @@ func (s *Steering) ListProblems() []problem.Problem {
 			"this server cannot relay to all devices, so its own prefer any other server or root: "+
 				"check its network and its firewall, and see rootctl server list"))
 	}
+	all = append(all, repairProblems(s.root.OverdueRepairs())...)
 	slow, served := s.root.SlowToFailOver()
 	return append(all, capacityProblems(s.root.IsOverloaded(), slow, served)...)
 }
@@ -34,6 +36,16 @@ func capacityProblems(isOverloaded bool, slow, served int) (all []problem.Proble
 				"raise peers.max_sessions at the other servers, check that devices reach them, or add a second cluster", slow, served))
 	}
 	return all
+}
+
+func repairProblems(overdue int, longest time.Duration) []problem.Problem {
+	if overdue == 0 {
+		return nil
+	}
+	return []problem.Problem{problem.RepairsOverdue.Newf("",
+		"failovers or resets of devices have waited for up to %v at this server (%d overdue), because more are due than it may send, "+
+			"so these devices may be unreachable: raise rescue_rate if it is set, give the server more CPU time, or add a server",
+		longest.Round(time.Second), overdue)}
 }
 
 func otherRootProblems(verdicts []packetpath.OtherRoot, takesOver bool) (all []problem.Problem) {

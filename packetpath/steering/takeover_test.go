@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/problem"
@@ -60,5 +61,15 @@ func TestCapacityProblems(t *testing.T) {
 		if got := capacityProblems(c.isOverloaded, c.slow, 10); !slices.EqualFunc(got, c.want, problem.Problem.Is) {
 			t.Errorf("overloaded %v, %d without a standby: %q", c.isOverloaded, c.slow, got)
 		}
+	}
+}
+
+func TestRepairProblems(t *testing.T) {
+	if got := repairProblems(0, 0); len(got) > 0 {
+		t.Errorf("no repair is overdue: %q", got)
+	}
+	got := repairProblems(3, 12_400*time.Millisecond)
+	if len(got) != 1 || !got[0].Is(problem.RepairsOverdue) || !strings.Contains(got[0].Text, "up to 12s at this server (3 overdue)") {
+		t.Errorf("three repairs are overdue: %q", got)
 	}
 }

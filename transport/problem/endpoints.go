@@ -58,6 +58,11 @@ var (
 		Fix:  "Raise peers.max_sessions at the other servers, check that devices reach them, or add a second cluster.",
 		Page: "scaling.md#several-servers", Local: true,
 	})
+	RepairsOverdue = declare(Kind{
+		Code: "repairs-overdue", Severity: Warning, Title: "Devices wait too long for a failover or a reset",
+		Fix:  "Raise rescue_rate if it is set. Otherwise give the server more CPU time, or add a server.",
+		Page: "steering.md#failover", Local: true,
+	})
 	NoHeadroom = declare(Kind{
 		Code: "no-headroom", Severity: Warning, Title: "The other servers could not carry the busiest one",
 		Fix:  "Add a server, or give the servers more cores.",

@@ -264,6 +264,7 @@ func endpointStages() map[*problem.Kind]stage {
 		problem.CannotRelay:          withoutRelays(func(f *twoRoots) *world { return f.world }, problem.CannotRelay),
 		problem.MemberOverloaded:     testedIn("packetpath/steering", "TestCapacityProblems"),
 		problem.StandbysMissing:      testedIn("packetpath/steering", "TestCapacityProblems"),
+		problem.RepairsOverdue:       {run: stageSlowFailover},
 		problem.NoHeadroom: caused(2, func(l *lan) *host {
 			began := time.Now()
 			for _, h := range l.hosts {
@@ -303,6 +304,19 @@ func endpointStages() map[*problem.Kind]stage {
 			l.must(err)
 		}),
 	}
+}
+
+// stageSlowFailover kills a member with more devices than rescue_rate lets the others call in time.
+func stageSlowFailover(t *testing.T, find func(*host)) {
+	const clients = 240
+	inFleetOn(t, func(*earth) {}, 1, make([]int, 3), []int{0}, clients, func(f *twoRoots) {
+		f.set("steering", "off")
+		f.set("rescue_rate", "1")
+		f.addClients(clients, []string{"1.14"}, 1, func(int) bool { return true })
+		dead := f.busiest()
+		dead.kill()
+		find(f.hosts[(slices.Index(f.hosts, dead)+1)%len(f.hosts)])
+	})
 }
 
 // withoutRelays is a stage in which a filter in front of Alice admits only the packets that are addressed to her. The problem is found at
