@@ -25,7 +25,8 @@ export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false $(if $(filter off,$(IN
 # their tests count allocations. Add a package if such a test fails only in make test.
 run test lint api: INLINING ?= off
 INLINED := std golang.org/x/crypto/... $(addprefix $(MODULE)/,geo/... transport/vl1/... transport/vl2 transport/udp \
-	fsm fsm/network fsm/record fsm/table/... packetpath packetpath/services)
+	fsm fsm/network fsm/record fsm/table/... packetpath packetpath/services) \
+	$(addprefix $(MODULE)/packetpath/internal/,core handoff limiter multicast otherroots placement predict recovery repair session standby stats)
 WITHOUT_INLINING := '-gcflags=all=-dwarf=false -l' $(INLINED:%=-gcflags=%=-dwarf=false)
 
 # The compiler needs a quarter less time if it collects its garbage less often. So do tests, whose heaps are small.
