@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -45,9 +46,9 @@ type contact struct {
 
 const (
 	contactExpiry = 600_000 // ms without a packet after which a contact is forgotten
-	// oldPaths is how long, in ms, devices may still have a path to the previous host of an identity. They drop it after four minutes of
-	// silence.
-	oldPaths = 600_000
+	// oldPaths is how long, in ms, devices may still have a path to the previous host of an identity. They drop it after
+	// [timing.PathExpiry] of silence.
+	oldPaths = max(10*timing.Minute, 2*timing.PathExpiry)
 	// announceEvery is the time, in ms, between two HELLOs to another root. It is shorter than the timeouts of most NATs and roots.
 	announceEvery = 15_000
 )

@@ -8,6 +8,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -20,7 +21,8 @@ const (
 	inviteQuickly = 10     // how many of these there are; it may wait for the new planet
 	inviteRarely  = 60_000 // ms between later ones
 	movesPerStep  = 2_000
-	movedAgain    = 36_000 // ms until a client that is still there is moved again; it ignores more than eight pushes in a row
+	// movedAgain is the time until a client that is still there is moved again. It ignores more than eight pushes in a row.
+	movedAgain = timing.GateReopens
 
 	sameFamilyPushes  = 2 // one may get lost
 	otherFamilyPushes = 4 // each raises the priority of the path, until the client drops the old one

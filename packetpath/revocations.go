@@ -2,6 +2,7 @@ package packetpath
 
 import (
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -21,7 +22,7 @@ func (m *Messenger) AskForReceipt(controller, device vl1.Address, asked *Network
 // FollowsHello reports whether the device of a request has sent a HELLO just before it, as a client does when it starts. Any goroutine
 // may call it.
 func (r *Root) FollowsHello(q *NetworkRequest) bool {
-	const within = 7000 // ms; a client looks at its networks every five seconds
+	const within = timing.Tick + 2*timing.Second // a client looks at its networks in each tick
 	s := r.shared.Sessions.Get(q.Device.Address)
 	return s != nil && r.shared.Clock()-s.Recovery.HelloMs() < within
 }

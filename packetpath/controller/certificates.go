@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -154,7 +155,7 @@ func (s *cachingSigner) hasChanged() bool {
 }
 
 // askEvery is the interval, in ms, at which a configured device repeats its request.
-const askEvery = 60_000
+const askEvery = timing.ConfigEvery
 
 // pushed is the value of held in a push, where the time of the device's configuration is unknown.
 const pushed = -1

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -20,9 +21,9 @@ import (
 // of membership, which only a device in the network presents. An answer counts like a request.
 
 const (
-	rollCallEvery = time.Second      // in networks that are new at this member
-	rollCallFor   = 70 * time.Second // by then, each ordinary device has asked by itself
-	quietEvery    = 10 * time.Second // in all networks
+	rollCallEvery = time.Second                                      // in networks that are new at this member
+	rollCallFor   = (askEvery + 10*timing.Second) * time.Millisecond // by then, each ordinary device has asked by itself
+	quietEvery    = 10 * time.Second                                 // in all networks
 
 	quietAfter = askEvery + 10_000 // ms without a request or an answer, after which a device is called
 	quickCalls = 3                 // are repeated in each round, in case one is lost; later ones only after quietAfter

@@ -21,6 +21,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/record"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -32,7 +33,7 @@ const (
 )
 
 // OnlineFor is how long a device counts as online after a request. Devices ask once a minute.
-const OnlineFor = 130 * second
+const OnlineFor = 2 * (timing.ConfigEvery + timing.Tick)
 
 // Key identifies a device in a network.
 type Key struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -13,7 +14,7 @@ import (
 // devices. It repeats that while the old tags are valid, because packets get lost and devices sleep.
 const (
 	retagTick     = 500 * time.Millisecond
-	retagMinPause = 2 * time.Second // devices accept one packet of credentials per second
+	retagMinPause = 2 * timing.CredentialsGap * time.Millisecond
 	retagMaxPause = time.Minute
 	retagPerTick  = 2500 // devices
 )

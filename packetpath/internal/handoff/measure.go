@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -35,10 +36,9 @@ import (
 // its part. measure_probe.go has that of the rival, and measure_log.go writes the results to the log for other members.
 const (
 	// probeGap is the time between two probes by one member, in ms. Clients answer one ECHO in 166 ms on each path, and drop others.
-	// For the same reason, a reset that follows another one within this time is repeated.
-	probeGap = 300
+	probeGap = timing.EchoEvery
 	// serialProbeGap is the time between any two probes of a client before 1.6, which answers one ECHO a second from all members together.
-	serialProbeGap = 1_500
+	serialProbeGap = timing.OldEchoGap + timing.Jitter
 
 	// measurementsAtOnce may run at any rate of probes. At a high one, there may be as many as the probes of a second pay for.
 	measurementsAtOnce = 256

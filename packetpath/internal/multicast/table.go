@@ -9,12 +9,13 @@ import (
 
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 const (
 	// LikeLifetime is how long a MULTICAST_LIKE counts, in milliseconds.
-	LikeLifetime = 600_000
+	LikeLifetime = timing.LikeLifetime
 
 	MaxGathered = 256 // members in one answer; one datagram holds no more
 	groupShards = 64

@@ -2,6 +2,7 @@ package session
 
 import (
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -58,7 +59,7 @@ func (s *Session) AnswersEcho() bool {
 
 // ShowEvery is the time, in ms, between two NETWORK_CREDENTIALS. A device accepts one a second from each sender, for all networks together,
 // and drops the others.
-const ShowEvery = 1100
+const ShowEvery = timing.CredentialsGap + 100*timing.Millisecond
 
 // Shown reports whether the peer got credentials of the root a moment ago.
 func (s *Session) Shown(now int64) bool { return uint32(now)-s.Told.Load() < ShowEvery }

@@ -1,5 +1,7 @@
 package session
 
+import "github.com/rootd/rootd/packetpath/internal/timing"
+
 // SampleClock stores the clock of a client from a HELLO.
 // The offset is stored first and loaded last. So a concurrent estimate never takes an offset for newer than it is.
 func (s *Session) SampleClock(clock uint64, now int64) {
@@ -24,7 +26,7 @@ func (s *Session) ForgetCorrection() {
 const (
 	// estimateFor is the time, in ms, for which a client's clock is estimated. Before it ends, the client has dropped a path that it does
 	// not use, or has sent a HELLO on one that it uses.
-	estimateFor = 250_000
+	estimateFor = timing.PathExpiry + 7*timing.Second
 	// driftDivisor allows for two clocks that differ by 500 ppm, the fastest correction that NTP makes.
 	driftDivisor = 2_000
 	// ClockRounding is kept back, in ms, when a timestamp of a client is advanced. A latency of 0 or less would count as the worst.

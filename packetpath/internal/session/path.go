@@ -46,15 +46,6 @@ func (f PeerFamily) AppendTo(b []byte) []byte {
 	return append(f.Peer.Append(b), 4)
 }
 
-// Timers of paths, in milliseconds.
-const (
-	PathExpiry     = 500_000 // silence after which relays stop using a path: a little more than two keep-alives of 225 s
-	PathStale      = 20_000  // silence after which relays move to another confirmed path with a recent packet
-	ChallengeEvery = 2_000   // between two challenges of one path
-	MaxPaths       = 12      // per peer: three sockets, two families, two addresses of this member
-	MaxMissed      = 4       // unanswered ECHOs after which a path gets no more
-)
-
 // Origin is where a datagram came from, and how to answer.
 type Origin struct {
 	Addr  netip.AddrPort // the sender
@@ -134,3 +125,9 @@ func better(a, b *Path) *Path {
 
 // IsIPv6 reports the address family.
 func (o Origin) IsIPv6() bool { return !o.Addr.Addr().Is4() }
+
+// Limits of paths.
+const (
+	MaxPaths  = 12 // per peer: three sockets, two families, two addresses of this member
+	MaxMissed = 4  // unanswered ECHOs after which a path gets no more
+)

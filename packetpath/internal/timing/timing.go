@@ -27,6 +27,7 @@ const (
 	OldEchoGap     = Second      // the same before 1.6, for all paths of a root together (Constants.hpp:633)
 	CredentialsGap = Second      // between two packets with credentials that it takes from a peer (Constants.hpp:618)
 
+	ConfigEvery   = Minute      // between two requests for the configuration of a network (Constants.hpp:533)
 	AnnounceEvery = Minute      // its multicast groups (Constants.hpp:351)
 	LikeLifetime  = 10 * Minute // of a multicast subscription (Constants.hpp:346)
 )
