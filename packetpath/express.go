@@ -10,7 +10,7 @@ import (
 )
 
 // Relayed conversations between peers that were already introduced may use the express lane: see package express. The socket path decides
-// this for each packet that it relays. A decision is revoked when one of its inputs changes: the receiver's path ([worker.rerouted]), its
+// this for each packet that it relays. A decision is revoked when one of its inputs changes: the receiver's path ([core.Worker.Rerouted]), its
 // member, the access rules, or the fence. Each decision reads the marks of the lane first, so a concurrent change invalidates it.
 
 const (

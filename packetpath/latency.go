@@ -6,7 +6,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// A member that withdraws (takeover.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
+// A member that withdraws (surroundings.go) claims a long round trip in its answers to HELLOs. The client keeps that latency for the path
 // until another such answer changes it. If the member did not correct it later, the client could prefer the next member that withdraws.
 //
 // The latency is the client's clock minus the timestamp in the answer. So only a HELLO allows an exact correction. But a client that has

@@ -88,7 +88,7 @@ func (w *worker) pass(b []byte, hopByte int, to session.Origin) {
 	if w.watches != nil {
 		w.showRelayed(b, hopByte == headHops)
 	}
-	b[hopByte]++ // below maxHops, so there is no carry into the flags
+	b[hopByte]++ // below core.MaxHops, so there is no carry into the flags
 	w.Post(to, b)
 }
 
@@ -359,7 +359,7 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 		}
 	default:
 		if len(body) == vl1.AddressLen+1 {
-			w.messageAbout(member, kind, session.PeerFamily{vl1.AddressFrom(body), body[vl1.AddressLen] != 4})
+			w.messageAbout(member, kind, session.PeerFamily{Peer: vl1.AddressFrom(body), V6: body[vl1.AddressLen] != 4})
 		}
 	}
 }

@@ -84,7 +84,7 @@ func (c *Retirement) Step(present, retired []netip.AddrPort) map[netip.AddrPort]
 func (c *Retirement) visit(s *session.Session, all []netip.AddrPort, present int) (steps int) {
 	w := c.w
 	for _, v6 := range [2]bool{false, true} {
-		key := session.PeerFamily{s.ID.Address, v6}
+		key := session.PeerFamily{Peer: s.ID.Address, V6: v6}
 		old, from := c.retiredPath(s, v6, all, present)
 		r := c.leaving[key]
 		if old == nil || !w.AttachedHere(s, v6) || s.Leaves(old, w.Now) {

@@ -58,7 +58,7 @@ func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *Networ
 	return m.push(controller, device, packet)
 }
 
-// sendOnPathsInUse sends a copy of a packet on each of [session.pathsInUse], and reports whether there was one.
+// sendOnPathsInUse sends a copy of a packet on each of [session.Session.PathsInUse], and reports whether there was one.
 func (w *worker) sendOnPathsInUse(controller vl1.Address, s *session.Session, asked *NetworkRequest, packet func() vl1.Packet) bool {
 	var askedFrom session.Origin
 	if asked != nil {

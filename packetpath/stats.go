@@ -78,7 +78,7 @@ type PathInfo struct {
 	TCP       bool // it is a TCP connection, because UDP is blocked
 }
 
-// date converts a time of [Root.clock], which keeps the error that the machine's clock had at the start.
+// date converts a time of [core.Shared.Clock], which keeps the error that the machine's clock had at the start.
 func (r *Root) date(ms int64) time.Time {
 	return r.shared.View.Clock().Now().Add(time.Duration(ms-r.shared.Clock()) * time.Millisecond)
 }

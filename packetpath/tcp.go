@@ -136,5 +136,5 @@ func (w *worker) dropClosed(s *session.Session) {
 	s.RemovePaths(func(p *session.Path) bool { return p.TCP && !w.root.tcp.Open(p.Addr) })
 }
 
-// UnpackEndpoint returns the endpoint.
+// UnpackEndpoint returns the endpoint that [PackEndpoint] has put into an address.
 func UnpackEndpoint(a netip.Addr) netip.AddrPort { return core.UnpackEndpoint(a) }

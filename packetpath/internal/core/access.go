@@ -6,13 +6,14 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// Verdicts caches the access decisions of one worker. With many devices, a lookup in the view takes a microsecond.
-type Verdicts struct {
+// verdicts caches the access decisions of one worker. With many devices, a lookup in the view takes a microsecond.
+type verdicts struct {
 	of    fsm.AccessVersion
 	round uint64          // only slots with this round are valid; never 0
 	slots [1 << 12]uint64 // address (40 bits), round (22), guest (1), refused (1)
 }
 
+// The bits of a verdict.
 const (
 	isRefused   = 1 << 0
 	IsGuest     = 1 << 1
@@ -29,11 +30,11 @@ func (w *Worker) LoadAccess() {
 	}
 	w.Guard = s
 	if w.known == nil {
-		w.known = &Verdicts{}
+		w.known = &verdicts{}
 	}
 	if now := s.AccessVersion(); w.known.round == 0 || w.known.of != now {
 		if w.known.round++; w.known.round == maxRound {
-			*w.known = Verdicts{round: 1}
+			*w.known = verdicts{round: 1}
 		}
 		w.known.of = now
 	}
@@ -42,7 +43,7 @@ func (w *Worker) LoadAccess() {
 // Refuses reports whether a device may not use the root. On an open root this costs one branch.
 func (w *Worker) Refuses(a vl1.Address) bool { return w.Guard != nil && w.Verdict(a)&isRefused != 0 }
 
-// Verdict returns the cached verdict on a device. Call it only while w.guard is set.
+// Verdict returns the cached verdict on a device. Call it only while w.Guard is set.
 func (w *Worker) Verdict(a vl1.Address) uint64 {
 	slot, word := &w.known.slots[session.HashAddress(a)>>52], uint64(a)<<24|w.known.round<<verdictBits
 	if *slot>>verdictBits != word>>verdictBits {

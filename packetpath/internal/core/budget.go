@@ -1,6 +1,8 @@
 package core
 
 import (
+	"math"
+
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/vl1"
@@ -8,7 +10,7 @@ import (
 
 // The source address of a packet may be forged. So until an address has answered a challenge, it gets no more bytes than it has sent.
 //
-// The bytes of a packet first pay for the replies to it (worker.budget). The rest becomes the credit of its path, which pays for the
+// The bytes of a packet first pay for the replies to it ([Worker.Budget]). The rest becomes the credit of its path, which pays for the
 // challenges. Nothing else is sent on a path that is not confirmed, at the member of a peer as at its standby.
 
 // SaveBudget makes what is left of the current packet the credit of its path, which is not confirmed.
@@ -39,3 +41,6 @@ func (w *Worker) Afford(at *session.Path, p vl1.Packet) bool {
 	w.Inc(stats.UnconfirmedWithheld)
 	return false
 }
+
+// Unlimited is the budget of a packet on a confirmed path.
+const Unlimited = math.MaxInt

@@ -21,6 +21,7 @@ type BundlingSender struct {
 	packer   bundle.Packer
 }
 
+// Notify implements [LinkSender].
 func (s *BundlingSender) Notify(member uint16, kind byte, body []byte) error {
 	s.messages++
 	if s.messages <= sentSingly || len(body) > bundle.MaxBody || s.View.State().Feature() < BundleLevel {
@@ -35,6 +36,7 @@ func (s *BundlingSender) SendBundle(member uint16, b []byte) {
 	_ = s.LinkSender.Notify(member, KindBundle, b) // the link counts the failure, and any message may get lost
 }
 
+// Flush implements [LinkSender].
 func (s *BundlingSender) Flush() {
 	s.packer.Flush(s)
 	s.messages = 0

@@ -7,17 +7,6 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// SendPartners sends the partners of a peer, oldest first, to a member that serves it next.
-func (w *Worker) SendPartners(to table.MemberID, s *session.Session) {
-	b := s.ID.Address.Append(w.longMessage[:0])
-	for partner := range s.EachPartner {
-		b = partner.Append(b)
-	}
-	if len(b) > vl1.AddressLen {
-		w.Notify(to, KindPartners, b)
-	}
-}
-
 // LinkSender sends packets and short messages to other members. One goroutine owns it. They may be buffered until Flush, and may get lost.
 type LinkSender interface {
 	// Send sends a datagram for a peer of that member. It does not retain the datagram.
@@ -35,7 +24,7 @@ type LinkSender interface {
 //	gathered   asker 5 | packet ID 8 | group 18 | total 4 | members, 5 each
 //	claim      peer 5 | family: this member hears your peer; release it if you do not
 //	release    peer 5 | family: the answer to claim and kept
-//	probe      peer 5 | family: probe this peer once; it will contact you (measure.go)
+//	probe      peer 5 | family: probe this peer once; it will contact you (package handoff)
 //	ready      peer 5 | family: the answer to probe
 //	arrived    peer 5 | family: the peer that you sent is here
 //	kept       peer 5 | family: your peer keeps a path to this member; release it if it keeps none to you
@@ -49,14 +38,14 @@ type LinkSender interface {
 //	partners   peer 5 | partners, 5 each
 //	wanted     peer 5 | family: your peer has come here by itself; the answers are partners and direct
 //	direct     peer 5 | its endpoints before it came through the TCP relay of another root
-//	upstream   see [Upstream.FromMember]
+//	upstream   see packetpath.Upstream.FromMember
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
 //	check      peer 5 | family: the peer uses its other family, which is here; test this one
 //	retest     peer 5 | family: your peer may have a dead path; below feature level 7
 //	signs      see [recovery.Outbox]: these take the place of knock and retest
 //	receipt    the answer
 //	predict    see [nat.Message]
-//	doubted    addresses of another root that miss the probes of this member (otherroots_witnesses.go)
+//	doubted    addresses of another root that miss the probes of this member (package otherroots)
 //	reached    the answer: those of them that this member reaches
 //	sample     peer 5 | family | round trip in ms 2: the result of a probe; from feature level 6 on
 const (
@@ -95,18 +84,31 @@ const (
 	// Feature level 7 also sends 31, which asks a standby to end. It may go on.
 )
 
-// Flags of kindIntroduce.
+// Flags of [KindIntroduce].
 const (
 	IntroduceBack   = 1
 	IntroduceRoamed = 2
 )
 
+// Notify sends a message to another member. It may get lost.
 func (w *Worker) Notify(member table.MemberID, kind byte, body []byte) {
 	if w.Link == nil || w.Link.Notify(uint16(member), kind, body) != nil {
 		w.Inc(stats.LinkFailed)
 	}
 }
 
+// NotifyAbout sends a message that only names a family of a peer.
 func (w *Worker) NotifyAbout(member table.MemberID, kind byte, f session.PeerFamily) {
 	w.Notify(member, kind, f.AppendTo(w.Message[:0]))
+}
+
+// SendPartners sends the partners of a peer, oldest first, to a member that serves it next.
+func (w *Worker) SendPartners(to table.MemberID, s *session.Session) {
+	b := s.ID.Address.Append(w.longMessage[:0])
+	for partner := range s.EachPartner {
+		b = partner.Append(b)
+	}
+	if len(b) > vl1.AddressLen {
+		w.Notify(to, KindPartners, b)
+	}
 }

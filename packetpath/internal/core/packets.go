@@ -8,6 +8,19 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// ProtocolVersion is the protocol version that this root announces. It must be the same on all members and builds, because clients choose
+// their cipher by it. With version 11, all clients use Salsa20/12-Poly1305, and send ECHO as a keep-alive.
+const ProtocolVersion = 11
+
+// Version is the software version that this root reports to clients.
+type Version struct {
+	Major, Minor uint8
+	Revision     uint16
+}
+
+// MaxHops is the number of relays of one packet, by all roots together.
+const MaxHops = 3
+
 // RepeatChallenge sends an ECHO, unless the last one was sent a moment ago. The answer to the last one still counts.
 func (w *Worker) RepeatChallenge(s *session.Session, at *session.Path) {
 	every := int64(ProveEvery)
@@ -104,39 +117,4 @@ func (w *Worker) Challenge(s *session.Session, at *session.Path) {
 	}
 	w.Inc(stats.Challenges)
 	at.EchoID.Store(w.Seal(at.Origin, s, p))
-}
-
-// Redirect tells a client which endpoints of a peer to use. Each entry gets the priority of the path that carries the packet, plus 2, and
-// the client drops all paths of a lower one.
-type Redirect struct {
-	Gone    []netip.AddrPort // get the lowest priority, so that the next redirect removes them
-	To      []netip.AddrPort // a client that reaches several keeps the last
-	Offered []netip.AddrPort // the client tries these from all its sockets, and adds them as further paths
-}
-
-// RedirectTo returns the redirect to one endpoint.
-func RedirectTo(endpoint netip.AddrPort) Redirect { return Redirect{To: []netip.AddrPort{endpoint}} }
-
-// AppendTo appends the payload to a PUSH_DIRECT_PATHS.
-func (r Redirect) AppendTo(p vl1.Packet) vl1.Packet {
-	var space [12]vl1.DirectPath
-	paths := space[:0]
-	// The priority of the carrying path may be high from an earlier visit. The first entry removes that path, so the second one starts low.
-	for _, endpoints := range [...][]netip.AddrPort{r.Gone[:min(1, len(r.Gone))], r.Gone, r.To} {
-		for _, endpoint := range endpoints {
-			paths = append(paths, vl1.DirectPath{Flags: vl1.PathRedirect, Endpoint: endpoint})
-		}
-	}
-	for _, endpoint := range r.Offered {
-		paths = append(paths, vl1.DirectPath{Endpoint: endpoint})
-	}
-	return vl1.AppendPushDirectPaths(p, paths...)
-}
-
-// SendRedirect sends a redirect on a path of a peer, also if the peer is away.
-func (w *Worker) SendRedirect(on session.Origin, s *session.Session, r Redirect) {
-	p := r.AppendTo(w.Packet(s.ID.Address, vl1.VerbPushDirectPaths))
-	p.SetHops(1) // with hops 0, the peer would send HELLO to this member again
-	w.SealWith(on, &s.Key, w.SuiteFor(s), p)
-	s.Recovery.NoteCalled(w.Now)
 }

@@ -75,7 +75,7 @@ type Listener struct {
 	Conns []udp.Conn
 }
 
-// UnpackEndpoint returns the endpoint.
+// UnpackEndpoint returns the endpoint that the TCP relay has packed into the local address of a path.
 func UnpackEndpoint(a netip.Addr) netip.AddrPort {
 	b := a.As16()
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(b[12:])), binary.BigEndian.Uint16(b[10:]))

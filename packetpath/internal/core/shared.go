@@ -3,9 +3,6 @@
 package core
 
 import (
-	"maps"
-	"net/netip"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,47 +85,6 @@ func NewShared(o Options) *Shared {
 	return r
 }
 
-// ProtocolVersion is the protocol version that this root announces. It must be the same on all members and builds, because clients choose
-// their cipher by it. With version 11, all clients use Salsa20/12-Poly1305, and send ECHO as a keep-alive.
-const ProtocolVersion = 11
-
-// IsAt reports whether a peer has a confirmed path from an IP address. Without this check, forged senders could fill the lane.
-func (r *Shared) IsAt(peer vl1.Address, ip netip.Addr) bool {
-	s := r.Sessions.Get(peer)
-	if s == nil {
-		return false
-	}
-	at := s.BestFor(ip).Load()
-	return at != nil && at.Addr.Addr() == ip
-}
-
-// changedSessions are the sessions with a new path since [Shared.TrackChanges].
-type changedSessions struct {
-	mu  sync.Mutex // guards all
-	all map[vl1.Address]*session.Session
-}
-
-// TrackChanges begins to note the sessions that get a new path.
-func (r *Shared) TrackChanges() {
-	r.changed.Store(&changedSessions{all: map[vl1.Address]*session.Session{}})
-}
-
-// Changes returns those sessions.
-func (r *Shared) Changes() []*session.Session {
-	c := r.changed.Load()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Values(c.all))
-}
-
-func (r *Shared) NoteChange(s *session.Session) {
-	if c := r.changed.Load(); c != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.all[s.ID.Address] = s
-	}
-}
-
 // Total returns the sum of one counter over all workers.
 func (r *Shared) Total(k stats.Counter) (n uint64) {
 	r.counting.Lock()
@@ -137,18 +93,6 @@ func (r *Shared) Total(k stats.Counter) (n uint64) {
 		n += c.Load(k)
 	}
 	return n
-}
-
-// WarmPause returns the silence, in ms, from which the next visit sends an ECHO.
-func (r *Shared) WarmPause() int64 {
-	every := r.KeepWarm.Milliseconds()
-	return max(every-VisitEvery, every/2)
-}
-
-// Version is the software version that this root reports to clients.
-type Version struct {
-	Major, Minor uint8
-	Revision     uint16
 }
 
 // Clock returns milliseconds since 1970. It never goes back.

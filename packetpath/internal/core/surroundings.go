@@ -20,10 +20,13 @@ type Surroundings struct {
 	Rescues     bool             // this cluster can move the clients of a dead member, so other roots need not
 }
 
+// Hears reports whether a member is not among the silent ones.
 func (a *Surroundings) Hears(m table.MemberID) bool { return !slices.Contains(a.Silent, m) }
 
+// HasOtherRoot reports whether another root relays.
 func (a *Surroundings) HasOtherRoot() bool { return a.Via.Addr.IsValid() }
 
+// Equal reports whether b has no news. It ignores ViaRoot and WithdrawnMs, which change only with other fields.
 func (a *Surroundings) Equal(b *Surroundings) bool {
 	sameMembers := slices.Equal(a.Silent, b.Silent) && slices.Equal(a.Lost, b.Lost)
 	return sameMembers && a.Via == b.Via && a.IsWithdrawn == b.IsWithdrawn && a.Rescues == b.Rescues

@@ -13,7 +13,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/session"
 )
 
-// This file begins handoffs, and keeps those that are under way. handoff_steps.go carries each one out.
+// This file begins handoffs, and keeps those that are under way. steps.go carries each one out.
 
 const (
 	managerTick  = 50 * time.Millisecond
@@ -157,7 +157,7 @@ func (c *Manager) advanceMoves(state *fsm.State) {
 	c.moving, c.watched = nil, c.watched[len(watched):]
 	late := 0
 	for _, m := range due {
-		key := session.PeerFamily{m.s.ID.Address, m.v6}
+		key := session.PeerFamily{Peer: m.s.ID.Address, V6: m.v6}
 		switch {
 		case c.moves[key] != m: // a later handoff has replaced it
 		case c.step(state, m):
@@ -299,7 +299,7 @@ func (c *Manager) consider(state *fsm.State, s *session.Session) (here bool) {
 	return here
 }
 
-// wasJustTakenFrom reports whether a knock has brought the peer here from a member a moment ago. The log may not show yet that the other
+// wasJustTakenFrom reports whether an offer has brought the peer here from a member a moment ago. The log may not show yet that the other
 // member has failed, and a handoff to it would leave the peer without a path.
 func wasJustTakenFrom(s *session.Session, member table.MemberID, now int64) bool {
 	return s.Recovery.HasFormer(member) && s.Recovery.SinceCalled(now) < core.FailureInLog
@@ -308,7 +308,7 @@ func wasJustTakenFrom(s *session.Session, member table.MemberID, now int64) bool
 // busy reports whether there is a step for the peer that may not be in the log yet.
 func (c *Manager) busy(s *session.Session) bool {
 	for _, v6 := range [2]bool{false, true} {
-		if m := c.moves[session.PeerFamily{s.ID.Address, v6}]; m != nil && m.phase != gone {
+		if m := c.moves[session.PeerFamily{Peer: s.ID.Address, V6: v6}]; m != nil && m.phase != gone {
 			return true
 		}
 	}
@@ -325,7 +325,7 @@ func (c *Manager) offer(s *session.Session, rec *table.Record, v6 bool, to table
 	} else {
 		c.propose(m, fsm.HandoffBegin)
 	}
-	c.moves[session.PeerFamily{s.ID.Address, v6}] = m
+	c.moves[session.PeerFamily{Peer: s.ID.Address, V6: v6}] = m
 	c.moving = append(c.moving, m)
 }
 

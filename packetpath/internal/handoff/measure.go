@@ -48,7 +48,6 @@ const (
 	longestSample = 10_000 // ms: a longer round trip means that the client was asleep
 	rowsArrive    = 15     // s after a handoff within which the measurement that caused it is in the log
 	guessAbove    = 100    // ms: a peer that is nearer to its member waits for its measurement, however long that takes
-
 )
 
 // measuring is the part of a session that only measured peers need.
@@ -139,7 +138,7 @@ type measurementRun struct {
 // measureIfDue starts a measurement of a peer of this member, or adopts one from the log. It reports whether the budget is spent and the
 // peer should be moved by a guess meanwhile.
 func (c *Manager) measureIfDue(state *fsm.State, s *session.Session, rec *table.Record, v6 bool) (guess bool) {
-	w, key := c.w, session.PeerFamily{s.ID.Address, v6}
+	w, key := c.w, session.PeerFamily{Peer: s.ID.Address, V6: v6}
 	var p steer.Peer
 	placement.SteerRecord(&p, state, rec, v6)
 	at, held := s.Family(v6).Load(), lastMeasurement(s, v6)
@@ -330,12 +329,12 @@ func (w *Worker) Measured(s *session.Session, at *session.Path, ms int64) {
 	w.queueSample(s, rttSample{s.FamilyOf(at), w.Member, ms})
 }
 
-// SampleFromMember handles a message of kindSample.
+// SampleFromMember handles a message of [core.KindSample].
 func (w *Worker) SampleFromMember(from table.MemberID, b []byte) {
 	if len(b) < vl1.AddressLen+3 {
 		return
 	}
-	f := session.PeerFamily{vl1.AddressFrom(b), b[vl1.AddressLen] != 4}
+	f := session.PeerFamily{Peer: vl1.AddressFrom(b), V6: b[vl1.AddressLen] != 4}
 	if s := w.Sessions.Get(f.Peer); s != nil {
 		w.queueSample(s, rttSample{f, from, int64(binary.BigEndian.Uint16(b[vl1.AddressLen+1:]))})
 	}

@@ -81,7 +81,7 @@ func (w *Worker) ReadyAtMember(from table.MemberID, f session.PeerFamily) {
 	}
 }
 
-// ProbePacket handles an authentic packet of a peer with markProbed. It reports whether the packet needs no further handling. A HELLO
+// ProbePacket handles an authentic packet of a peer with [session.MarkProbed]. It reports whether the packet needs no further handling. A HELLO
 // always does: it means that the peer is moving here.
 func (w *Worker) ProbePacket(s *session.Session, p vl1.Packet, from session.Origin) (done bool) {
 	peer := measuringOf(s).probed.Load()
@@ -154,7 +154,7 @@ func (w *Worker) takeSample(s *session.Session, peer *probedPeer, echoID uint64,
 	w.Inc(stats.RTTSamples)
 	w.Inc(stats.ProbesDone)
 	w.logRoundTrip(from.Addr.Addr(), &sofar)
-	about := session.PeerFamily{s.ID.Address, from.IsIPv6()}
+	about := session.PeerFamily{Peer: s.ID.Address, V6: from.IsIPv6()}
 	switch m, ok := w.View.State().Member(asker); {
 	case ok && m.Feature >= placement.MeasuringLevel:
 		w.Notify(asker, core.KindSample, binary.BigEndian.AppendUint16(about.AppendTo(w.Message[:0]), uint16(ms)))

@@ -15,7 +15,7 @@ type toSteer struct {
 	news bool          // the peer reported something that may not be in the log
 }
 
-// SteerLater queues a peer for [worker.steer], which runs after all packets of the batch are answered.
+// SteerLater queues a peer for [Worker.steer], which runs after all packets of the batch are answered.
 func (w *Worker) SteerLater(s *session.Session, at *session.Path, news bool) {
 	w.steering = append(w.steering, toSteer{s, at, news})
 }
@@ -112,7 +112,7 @@ func (w *Worker) claim(s *session.Session, at *session.Path, member table.Member
 // Keeps handles a packet that shows which path a client prefers. Old clients send HELLO to all members at random, but ECHO only on
 // paths that they keep, and other requests and relayed packets on the best of these. So the log can follow a client that moved by itself.
 func (w *Worker) Keeps(s *session.Session, at *session.Path) {
-	// The ECHO of [worker.cannotReceive] often comes right after that of the claiming member, and an old client answers only one a second.
+	// The ECHO of [Worker.cannotReceive] often comes right after that of the claiming member, and an old client answers only one a second.
 	if at.Doubts.Load() > 0 && s.Protocol() < session.EchoUngated {
 		w.RepeatChallenge(s, at)
 	}
@@ -158,7 +158,7 @@ func (w *Worker) pathOf(f session.PeerFamily) (*session.Session, *session.Path) 
 	if s == nil {
 		return nil, nil
 	}
-	// Relays may use the path of another socket of the client, which can be silent for pathStale and a keep-alive.
+	// Relays may use the path of another socket of the client, which can be silent for [session.PathStale] and a keep-alive.
 	at := s.Freshest(f.V6, w.Now)
 	if at == nil || w.Now-at.Heard.Load() > session.StillHeard {
 		return s, nil
@@ -195,6 +195,7 @@ func (w *Worker) cannotReceive(s *session.Session, at *session.Path) bool {
 	return false
 }
 
+// ReleasedByMember handles the answer to a claim: this member may take the peer.
 func (w *Worker) ReleasedByMember(f session.PeerFamily) {
 	s, at := w.pathOf(f)
 	if s != nil {
@@ -252,8 +253,8 @@ func (w *Worker) Proved(s *session.Session, at *session.Path) {
 type arrival uint8
 
 const (
-	NotSent arrival = iota
-	awaited         // the log has a handoff to this member, but the peer has not proved that it receives
+	NotSent arrival = iota // the log has no handoff to this member
+	awaited                // the log has a handoff to this member, but the peer has not proved that it receives
 	arrived
 )
 

@@ -21,7 +21,6 @@ const (
 	nopAgain    = 300   // ms between two NOPs to a peer that does not answer
 	maxNops     = 4
 	takeBackFor = 60_000 // ms after which this member stops taking a peer back
-
 )
 
 // step runs the next step of a handoff if it is due, and reports whether the handoff is over.

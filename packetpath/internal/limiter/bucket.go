@@ -62,6 +62,12 @@ func (b *Bucket) Touch(now int64) {
 	}
 }
 
+// CopyFrom gives the bucket the tokens of another one.
+func (b *Bucket) CopyFrom(other *Bucket) { b.fullAt.Store(other.fullAt.Load()) }
+
+// IdleFor returns the ms for which the bucket has been full.
+func (b *Bucket) IdleFor(now int64) int64 { return now - b.fullAt.Load()/1e6 }
+
 // buckets is a fixed array of buckets, chosen by a hash. Keys with the same bucket share its tokens.
 type buckets struct {
 	seed  maphash.Seed
@@ -114,12 +120,7 @@ func (l *EndpointLimiter) Take(a netip.AddrPort, now int64, n int) bool {
 	return l.Bucket(a).Take(now, n, l.rate, l.burst)
 }
 
+// Bucket returns the bucket of an endpoint.
 func (l *EndpointLimiter) Bucket(a netip.AddrPort) *Bucket {
 	return &l.slots[maphash.Comparable(l.seed, EndpointKey(a))>>l.shift]
 }
-
-// CopyFrom gives the bucket the tokens of another one.
-func (b *Bucket) CopyFrom(other *Bucket) { b.fullAt.Store(other.fullAt.Load()) }
-
-// IdleFor returns the ms for which the bucket has been full.
-func (b *Bucket) IdleFor(now int64) int64 { return now - b.fullAt.Load()/1e6 }

@@ -52,6 +52,7 @@ type LimitSource struct {
 	Device vl1.Address
 }
 
+// String returns the IP address, or the word "device" and its address.
 func (s LimitSource) String() string {
 	if s.IP.IsValid() {
 		return s.IP.Unmap().String()

@@ -43,6 +43,7 @@ type Log struct {
 	Proceed chan struct{} // and then waits for this channel
 }
 
+// Propose applies a command at once.
 func (l *Log) Propose(_ context.Context, c fsm.Command) (fsm.Response, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -59,6 +60,7 @@ func (l *Log) Propose(_ context.Context, c fsm.Command) (fsm.Response, error) {
 	return r, r.Err
 }
 
+// Change applies a command as a request, like the log of a cluster.
 func (l *Log) Change(ctx context.Context, what string, c fsm.Command) (fsm.Response, error) {
 	if l.Down {
 		return fsm.Response{}, admin.ErrUnavailable

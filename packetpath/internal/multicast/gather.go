@@ -4,7 +4,7 @@
 // group, and gets some members of it. The answers need not be complete, so the subscriptions are not in the log: after a restart the
 // table fills again within two minutes.
 //
-// Each group has two home members. Every member sends the subscriptions that it receives to both (multicast_likes.go), and asks both when
+// Each group has two home members. Every member sends the subscriptions that it receives to both (likes.go), and asks both when
 // a client gathers.
 package multicast
 
@@ -143,6 +143,7 @@ func (w *Worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group,
 	}
 }
 
+// GatherForMember answers a [core.KindGather].
 func (w *Worker) GatherForMember(from table.MemberID, b []byte) {
 	if len(b) != vl1.AddressLen+8+vl1.GroupLen+2 {
 		return
@@ -163,6 +164,7 @@ func (w *Worker) GatherForMember(from table.MemberID, b []byte) {
 	w.Notify(from, core.KindGathered, reply)
 }
 
+// GatheredAtMember passes a [core.KindGathered] on to the client that has asked.
 func (w *Worker) GatheredAtMember(b []byte) {
 	const head = vl1.AddressLen + 8 + vl1.GroupLen + 4
 	if len(b) < head {

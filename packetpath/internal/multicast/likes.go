@@ -83,7 +83,7 @@ func (w *Worker) likeAtHomes(peer vl1.Address, groups []homedGroup) {
 	}
 }
 
-// queueLike puts a kindLike into the outbox. A member with few devices sends it at once, because it would rarely share a datagram.
+// queueLike puts a [core.KindLike] into the outbox. A member with few devices sends it at once, because it would rarely share a datagram.
 func (w *Worker) queueLike(home table.MemberID, message []byte) {
 	if w.Sessions.Len() <= core.RestingSessions || w.View.State().Feature() < core.BundleLevel {
 		w.Notify(home, core.KindLike, message)
@@ -102,6 +102,7 @@ func (w *Worker) Maintain() {
 	w.likes.packer.Flush(w.Link)
 }
 
+// LikedAtMember stores the subscriptions of a [core.KindLike].
 func (w *Worker) LikedAtMember(b []byte) {
 	if len(b) < vl1.AddressLen {
 		return

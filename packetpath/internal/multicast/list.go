@@ -9,7 +9,7 @@ type Subscription struct {
 	AgeMS int64       `json:"age_ms"` // of the last announcement
 }
 
-// List returns those of a network that this member keeps. It keeps none for ARP of an address that the network has assigned to
+// List returns the subscriptions of a network that this member keeps. It keeps none for ARP of an address that the network has assigned to
 // the device. Any goroutine may call it.
 func (r *Groups) List(network uint64, isWanted func(*Subscription) bool) (all []Subscription) {
 	now := r.shared.Clock()

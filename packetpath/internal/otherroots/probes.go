@@ -39,16 +39,16 @@ type Worker struct {
 //	member                              other root
 //	  ├── ECHO: flags, token ──────────────►│ any root answers it
 //	  │◄───────────────────────── OK: flags ─┤
-//	  ├── packet to loopAddress: token ────►│ it relays the packet back
+//	  ├── packet to LoopAddress: token ────►│ it relays the packet back
 //	  │◄─────────────────────────────────────┤
 //
-// Only a root that says so relays to loopAddress. So zerotier-one is judged by the ECHO alone.
+// Only a root that says so relays to LoopAddress. So zerotier-one is judged by the ECHO alone.
 //
-// The members divide the addresses among them, and ask each other about one that misses a probe (otherroots_witnesses.go).
-// otherroots_verdict.go has the decisions.
+// The members divide the addresses among them, and ask each other about one that misses a probe (witnesses.go).
+// verdict.go has the decisions.
 const (
 	rootEchoEvery   = 5_000  // ms between two ECHOs while the relayed packets return
-	rootLoopsFor    = 12_000 // ms after an ECHO of a root in which it is expected to relay to loopAddress
+	rootLoopsFor    = 12_000 // ms after an ECHO of a root in which it is expected to relay to LoopAddress
 	accusedFor      = 3_000  // ms for which an accusation holds
 	firstPatience   = 700    // ms for the answer of an address whose round trip is not known
 	tickSlack       = 50     // ms by which a tick may seem early
@@ -61,7 +61,7 @@ const (
 
 // Flags of the ECHO.
 const (
-	flagLoops   = 1 // the sender relays to loopAddress
+	flagLoops   = 1 // the sender relays to LoopAddress
 	flagAccuses = 2 // the receiver answers the sender, but does not relay
 	flagResets  = 4 // no probe: the token is the address of a client that the sender has lost, and that the receiver should reset
 
@@ -140,11 +140,12 @@ type rootEvent struct {
 
 type rootEventKind uint8
 
+// The kinds of packets for [Worker.Note].
 const (
 	RootAnswered rootEventKind = iota
 	RootLooped
 	rootEchoed
-	RootAskedLoop // it has sent a packet to loopAddress
+	RootAskedLoop // it has sent a packet to LoopAddress
 )
 
 // Note passes the payload of a probe or of its answer to the maintenance loop.
@@ -206,7 +207,7 @@ func (w *Worker) Probe(b *Watch, hasClients bool) recovery.Scope {
 	isNeeded := hasClients || mine.Members > 1 && state.Peers > 0 // other members rely on its share
 	if !isNeeded || w.Fenced.Load() {
 		b.pause(isNeeded)
-		return NoSweep
+		return noSweep
 	}
 	for _, o := range b.all {
 		o.conclude(mine.Members > 1, w.Now)

@@ -5,7 +5,7 @@ import (
 	"github.com/rootd/rootd/transport/loss"
 )
 
-// This file has the decisions of otherroots.go, as functions of values. Times are in ms.
+// This file has the decisions of probes.go, as functions of values. Times are in ms.
 const (
 	rootProbeEvery = 1_000 // between two probes of an address that this member watches
 	rootAlertEvery = 500   // the same while it or a neighbouring address is in doubt
@@ -154,16 +154,16 @@ type rootFate struct {
 func (f rootFate) sweep(now int64) (kind recovery.Scope, takenOver bool) {
 	switch {
 	case f.verdict == RootWell, f.verdict == RootUnknown:
-		return NoSweep, false
+		return noSweep, false
 	case f.takenOver, !f.wasWell:
-		return NoSweep, true
+		return noSweep, true
 	case f.verdict == RootSilent && (f.promised || now-f.sinceMs > rescueTakes+rootMostMissed*rootRetryEvery):
 		kind = recovery.OldClients
 	default:
 		kind, takenOver = recovery.Unattached, true
 	}
 	if f.wasSwept(kind) {
-		kind = NoSweep
+		kind = noSweep
 	}
 	return kind, takenOver
 }
@@ -178,5 +178,5 @@ func (f rootFate) wasSwept(kind recovery.Scope) bool {
 	return false
 }
 
-// NoSweep is the scope if the other roots give no cause for a sweep.
-const NoSweep = recovery.OneDevice
+// noSweep is the scope if the other roots give no cause for a sweep, which is a reset of all devices in a scope.
+const noSweep = recovery.OneDevice

@@ -91,15 +91,15 @@ func TestWhoIsResetForAnotherRoot(t *testing.T) {
 		want      recovery.Scope
 		takenOver bool
 	}{
-		{"well", rootFate{verdict: RootWell, wasWell: true}, NoSweep, false},
-		{"never well", rootFate{verdict: RootSilent, sinceMs: justNow}, NoSweep, true},
+		{"well", rootFate{verdict: RootWell, wasWell: true}, noSweep, false},
+		{"never well", rootFate{verdict: RootSilent, sinceMs: justNow}, noSweep, true},
 		{"dies", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow}, ofUnattached, true},
-		{"dies with another address", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow, lastSweeps: strays}, NoSweep, true},
-		{"stays dead", rootFate{verdict: RootSilent, wasWell: true, takenOver: true, sinceMs: justNow}, NoSweep, true},
+		{"dies with another address", rootFate{verdict: RootSilent, wasWell: true, sinceMs: justNow, lastSweeps: strays}, noSweep, true},
+		{"stays dead", rootFate{verdict: RootSilent, wasWell: true, takenOver: true, sinceMs: justNow}, noSweep, true},
 		{"its root moves the devices", rootFate{verdict: RootSilent, wasWell: true, promised: true, sinceMs: justNow}, ofOld, false},
-		{"its root has moved them", rootFate{verdict: RootSilent, wasWell: true, sinceMs: longAgo, lastSweeps: old}, NoSweep, false},
+		{"its root has moved them", rootFate{verdict: RootSilent, wasWell: true, sinceMs: longAgo, lastSweeps: old}, noSweep, false},
 		{"does not relay", rootFate{verdict: RootNotRelaying, wasWell: true, promised: true, sinceMs: justNow}, ofUnattached, true},
-		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, NoSweep, false},
+		{"is back", rootFate{verdict: RootWell, takenOver: true, sinceMs: justNow, lastSweeps: strays}, noSweep, false},
 	} {
 		if got, takenOver := c.fate.sweep(now); got != c.want || takenOver != c.takenOver {
 			t.Errorf("%s: sweep %d and taken over %v, want %d and %v", c.name, got, takenOver, c.want, c.takenOver)

@@ -7,7 +7,6 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
-	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -15,6 +14,9 @@ import (
 // question is repeated while the address is in doubt, so neither message needs to arrive. Both have the same form:
 //
 //	for each address: endpoint | ms since a good probe (2; 0 in a question)
+
+// maxDoubted is the number of addresses in one message.
+const maxDoubted = 2 * vl1.MaxEndpoints
 
 // Message is such a message, on its way from the link to the maintenance loop.
 type Message struct {
@@ -34,7 +36,7 @@ func (s rootSighting) appendTo(b []byte) []byte {
 
 // decodeSightings returns the addresses of a message, up to the first that is malformed.
 func decodeSightings(b []byte) (all []rootSighting) {
-	for len(all) < placement.MaxDoubted {
+	for len(all) < maxDoubted {
 		endpoint, size, err := vl1.DecodeEndpoint(b)
 		if err != nil || len(b) < size+2 {
 			break
@@ -44,6 +46,7 @@ func decodeSightings(b []byte) (all []rootSighting) {
 	return all
 }
 
+// QueueMessage passes a message of another member to the maintenance loop.
 func (w *Worker) QueueMessage(from table.MemberID, kind byte, body []byte) {
 	select {
 	case w.Messages <- Message{from, kind, decodeSightings(body)}:
@@ -59,7 +62,7 @@ func (w *Worker) askWitnesses(b *Watch) {
 	var question []byte
 	doubted := 0
 	for _, o := range b.all {
-		if o.inDoubt() && doubted < placement.MaxDoubted {
+		if o.inDoubt() && doubted < maxDoubted {
 			question, doubted = rootSighting{endpoint: o.Endpoint}.appendTo(question), doubted+1
 		}
 	}

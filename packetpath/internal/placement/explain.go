@@ -10,6 +10,9 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// MeasuringLevel is the first feature level whose members report their samples to the member that asked.
+const MeasuringLevel = 6
+
 // Measurement is what the member of a peer knows beyond the log, for one address family.
 type Measurement struct {
 	// Decides is set if only RTT can move the peer. Otherwise the log's rows and positions can.
@@ -27,7 +30,7 @@ func (m Measurement) ApplyTo(p *steer.Peer) {
 	}
 }
 
-// Question is the input of [Root.Explain]: a peer, or the IP address of a new client.
+// Question is the input of packetpath.Root.Explain: a peer, or the IP address of a new client.
 type Question struct {
 	Peer vl1.Address // 0: the question is about IP
 	V6   bool        // address family of the peer

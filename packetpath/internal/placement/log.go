@@ -6,12 +6,10 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/transport/vl1"
 )
 
-const (
-	recordsPerScan = 20_000 // records between two checks of the context
-)
+// recordsPerScan is the number of records between two checks of the context.
+const recordsPerScan = 20_000
 
 // ScanPeers calls f for all peers in the log, or until ctx ends.
 func ScanPeers(ctx context.Context, state *fsm.State, f func(*table.Record)) {
@@ -30,11 +28,13 @@ func AttachedAnywhere(state *fsm.State, r *table.Record) (table.MemberID, bool) 
 	return 0, false
 }
 
+// Drains reports whether a member drains.
 func Drains(state *fsm.State, id table.MemberID) bool {
 	m, ok := state.Member(id)
 	return ok && m.Draining()
 }
 
+// EpochOf returns the epoch of the member to which a family of a peer is attached.
 func EpochOf(r *table.Record, v6 bool) uint16 {
 	if v6 {
 		return r.V6Epoch
@@ -42,6 +42,7 @@ func EpochOf(r *table.Record, v6 bool) uint16 {
 	return r.V4Epoch
 }
 
+// EndpointOf returns the endpoint of a peer in a family.
 func EndpointOf(r *table.Record, v6 bool) netip.AddrPort {
 	if v6 {
 		return r.V6
@@ -66,37 +67,6 @@ func Mix(x uint64) uint64 {
 	return x ^ x>>31
 }
 
-const (
-	// WitnessLevel is the feature level from which all members answer such questions, and those of the link about a third member.
-	WitnessLevel = 6
-	MaxDoubted   = 2 * vl1.MaxEndpoints // addresses in one message
-)
-
-// Share is this member's part of a job that the members divide among them.
-type Share struct{ rank, Members int }
-
-// Has reports whether the n-th piece is this member's.
-func (s Share) Has(n int) bool { return n%s.Members == s.rank }
-
-// ShareOf returns the share of a member. It is the whole job while the log does not have the member up, or others may not do their part.
-func ShareOf(state *fsm.State, self table.MemberID) Share {
-	s := Share{rank: -1}
-	for i := range state.Members {
-		m := &state.Members[i]
-		if m.Status != fsm.StatusUp {
-			continue
-		}
-		if m.ID == self {
-			s.rank = s.Members
-		}
-		s.Members++
-	}
-	if s.rank < 0 || state.Feature() < WitnessLevel {
-		return Share{0, 1}
-	}
-	return s
-}
-
 // IncarnationID names the present epoch of a member. It returns 0 for an unknown member.
 func IncarnationID(state *fsm.State, id table.MemberID) uint32 {
 	if m, ok := state.Member(id); ok {
@@ -105,8 +75,7 @@ func IncarnationID(state *fsm.State, id table.MemberID) uint32 {
 	return 0
 }
 
-func MemberOfIncarnation(id uint32) table.MemberID { return table.MemberID(id >> 16) }
-
+// OthersUp returns the number of other members that are up.
 func OthersUp(state *fsm.State, self table.MemberID) (n int) {
 	for i := range state.Members {
 		if m := &state.Members[i]; m.ID != self && m.Status == fsm.StatusUp {

@@ -154,6 +154,3 @@ func SteerRecord(p *steer.Peer, state *fsm.State, rec *table.Record, v6 bool) {
 	rec.Words(&w)
 	SteerPeer(p, state, rec.Address, &w, v6)
 }
-
-// MeasuringLevel is the first feature level whose members report their samples to the member that asked.
-const MeasuringLevel = 6

@@ -23,7 +23,7 @@ import (
 //
 //	device A                 its member              B's member                 device B
 //	  │                          ├── ask ───────────────►│                          │
-//	  │◄─ the root is at port p ─┤                       ├─ the root is at port q ─►│  a probe (predict_probe.go)
+//	  │◄─ the root is at port p ─┤                       ├─ the root is at port q ─►│  a probe (probe.go)
 //	  ├── ECHO ─────────────────►│                       │◄───────────────── ECHO ──┤  shows the NAT's next port
 //	  │                          │◄────── readings ─────►│                          │
 //	  │◄─ B is at these ports ───┤                       ├─ A is at these ports ───►│
@@ -73,6 +73,7 @@ type Predictor struct {
 	changed []*natDevice // in this event
 }
 
+// New returns a predictor, or nil if prediction is off. A nil predictor ignores notices and messages.
 func New(o Prediction) *Predictor {
 	if o.Listen == nil || o.First == 0 || o.Last < o.First {
 		return nil
@@ -118,12 +119,12 @@ type natAttempt struct {
 // if the packet came from another port than the one to which the root sends, so notices have their own limit.
 func (p *Predictor) NoticeRelay(w *core.Worker, s *session.Session, dest vl1.Address) {
 	if p != nil && p.noticed.Due(s.ID.Address, dest|noticeDest, w.Now, noticeEvery) {
-		p.NoticePair(w, s, dest)
+		p.noticePair(w, s, dest)
 	}
 }
 
-// NoticePair tells the predictors of two peers that these have no direct path.
-func (p *Predictor) NoticePair(w *core.Worker, s *session.Session, dest vl1.Address) {
+// noticePair tells the predictors of two peers that these have no direct path.
+func (p *Predictor) noticePair(w *core.Worker, s *session.Session, dest vl1.Address) {
 	if p == nil {
 		return
 	}
@@ -144,6 +145,7 @@ func (p *Predictor) sendPrediction(w *core.Worker, m nat.Message) {
 	p.queuePrediction(w, m)
 }
 
+// PredictionFromMember handles a [core.KindPredict].
 func (p *Predictor) PredictionFromMember(w *core.Worker, body []byte) {
 	if m, ok := nat.Decode(body); ok && p != nil {
 		p.queuePrediction(w, m)
@@ -158,6 +160,7 @@ func (p *Predictor) queuePrediction(w *core.Worker, m nat.Message) {
 	}
 }
 
+// Run predicts ports until ctx ends. It owns the worker.
 func (p *Predictor) Run(ctx context.Context, w *core.Worker) {
 	p.w, p.done = w, ctx.Done()
 	defer p.closeSockets()

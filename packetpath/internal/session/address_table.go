@@ -9,8 +9,12 @@ import (
 )
 
 const (
-	Shards          = 256 // a power of two; an insertion rebuilds one shard at most
-	sessionMinSlots = 16
+	// Shards is the number of shards of a table, a power of two. An insertion rebuilds one shard at most.
+	Shards = 256
+	// VisitBatch is the number of entries whose memory is loaded at once.
+	VisitBatch = 32
+
+	minSlots = 16 // of a shard
 )
 
 // AddressTable finds an entry by the address of a peer.
@@ -25,7 +29,7 @@ type AddressTable[T any] struct {
 
 type addressShard[T any] struct {
 	Slots atomic.Pointer[[]addressSlot[T]]
-	mu    sync.Mutex // guards used and all stores to slots
+	mu    sync.Mutex // guards used and all stores to Slots
 	used  int        // slots with an address
 	_     [40]byte
 }
@@ -45,7 +49,7 @@ func (sl *addressSlot[T]) fill(a vl1.Address, e *T) {
 // Prepare must be called before any other method.
 func (t *AddressTable[T]) Prepare() {
 	for i := range t.Shards {
-		s := make([]addressSlot[T], sessionMinSlots)
+		s := make([]addressSlot[T], minSlots)
 		t.Shards[i].Slots.Store(&s)
 	}
 }
@@ -176,4 +180,5 @@ func (t *AddressTable[T]) From(random uint64) iter.Seq[*T] {
 	}
 }
 
+// Len returns the number of entries.
 func (t *AddressTable[T]) Len() int { return int(t.count.Load()) }

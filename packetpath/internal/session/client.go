@@ -6,6 +6,14 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// Versions of the protocol.
+const (
+	// EchoUngated is the first protocol version whose clients answer every ECHO.
+	EchoUngated = 12
+	// Introduces is the last protocol version whose clients do not know redirects. They move with a RENDEZVOUS that names the root.
+	Introduces = 4
+)
+
 // SettledVersion is the first release whose clients use only one member of a root. Clients of protocol 4 do so too. All others send HELLO to
 // random members, so a HELLO does not mean that the client has moved. placing is the first release whose clients keep a path to every
 // member.
@@ -64,14 +72,18 @@ const ShowEvery = timing.CredentialsGap + 100*timing.Millisecond
 // Shown reports whether the peer got credentials of the root a moment ago.
 func (s *Session) Shown(now int64) bool { return uint32(now)-s.Told.Load() < ShowEvery }
 
+// IsProbe reports whether the peer only tests the root, and is no client.
 func (s *Session) IsProbe() bool { return s.Marks.Has(MarkIsProbe) }
 
+// Protocol returns the protocol version of the client, 0: unknown.
 func (s *Session) Protocol() byte { return byte(s.Version.Load() >> 32) }
 
+// PackVersion returns a version in the form of [Session.Version].
 func PackVersion(protocol, major, minor byte, revision uint16) uint64 {
 	return uint64(protocol)<<32 | uint64(major)<<24 | uint64(minor)<<16 | uint64(revision)
 }
 
+// UnpackVersion is the inverse of [PackVersion].
 func UnpackVersion(v uint64) (protocol, major, minor byte, revision uint16) {
 	return byte(v >> 32), byte(v >> 24), byte(v >> 16), uint16(v)
 }

@@ -7,11 +7,6 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 )
 
-// Leaves reports whether the peer is moving to another member, so that any packet may be the last one for this path.
-func (s *Session) Leaves(at *Path, now int64) bool {
-	return s.Away(at.Addr.Addr(), now) || s.Leaving[Family(at.Addr.Addr())].To.Load() != 0
-}
-
 // Leaving is the state of a handoff of one family, for the workers. The handoff manager writes it. A worker may only end the silence.
 type Leaving struct {
 	Until   atomic.Int64  // ms: until then the peer gets no answers
@@ -19,6 +14,11 @@ type Leaving struct {
 	Arrived atomic.Bool   // the target reported the arrival
 
 	Origin atomic.Pointer[Origin] // path of the redirect
+}
+
+// Leaves reports whether the peer is moving to another member, so that any packet may be the last one for this path.
+func (s *Session) Leaves(at *Path, now int64) bool {
+	return s.Away(at.Addr.Addr(), now) || s.Leaving[Family(at.Addr.Addr())].To.Load() != 0
 }
 
 // Away reports whether a peer is moving or has just moved in a family. Any packet from here would make it come back.

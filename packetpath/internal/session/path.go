@@ -7,6 +7,53 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
+// Origin is where a datagram came from, and how to answer.
+type Origin struct {
+	Addr  netip.AddrPort // the sender
+	Local netip.Addr     // address of this member that it was sent to; invalid if the socket has only one
+	Port  int32          // index of the listen address
+	TCP   bool           // through a TCP connection
+}
+
+// IsIPv6 reports the address family.
+func (o Origin) IsIPv6() bool { return !o.Addr.Addr().Is4() }
+
+// Path is one way to reach a peer. The origin never changes. Any worker may read and write the atomics; each is independent of the others.
+type Path struct {
+	Origin
+	Heard     atomic.Int64  // ms, last authentic direct packet
+	Missed    atomic.Int32  // ECHOs unanswered in a row; beside Heard, because relays read both
+	Doubts    atomic.Int32  // ECHOs left unanswered while another member claimed the peer
+	Proved    atomic.Int64  // ms, when the last answered ECHO was sent
+	Answered  atomic.Int64  // ms, last OK(HELLO)
+	Echoed    atomic.Int64  // ms, last ECHO
+	EchoID    atomic.Uint64 // packet ID of that ECHO as sent; 0: answered
+	Earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see core.Worker.RepeatChallenge)
+	EarlierID atomic.Uint64
+	Kept      stamp         // last packet of a kind that clients send only on paths that they keep (see Session.ShowsKeptPath)
+	Acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive
+	RTT       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
+	Credit    atomic.Int32  // bytes that it may get while it is not confirmed (see core.Worker.Afford)
+	Confirmed atomic.Bool   // the peer answered an ECHO here
+	SentTo    atomic.Uint32 // port of this member in its last HELLO; 0: unknown
+
+	Hello atomic.Pointer[PendingHello] // nil: none
+}
+
+// PendingHello is a HELLO on an unconfirmed path, which was answered without the newer worlds that its sender needs. They follow when the
+// path is confirmed.
+type PendingHello struct {
+	ID     uint64 // packet ID
+	At     int64  // ms, of this member
+	Worlds []byte
+}
+
+// Limits of paths.
+const (
+	MaxPaths  = 12 // per peer: three sockets, two families, two addresses of this member
+	MaxMissed = 4  // unanswered ECHOs after which a path gets no more
+)
+
 const (
 	maxCredit = 4096
 	// ChallengeLen is the length of the longest challenge.
@@ -31,68 +78,8 @@ func (at *Path) GrantChallenge() {
 // DoubtAfter is the number of unanswered ECHOs that put a path in doubt.
 const DoubtAfter = 2
 
+// Unanswered reports whether the path is in doubt.
 func (at *Path) Unanswered() bool { return at.Missed.Load() >= DoubtAfter }
-
-// PeerFamily is one address family of a peer. Most messages between members are about one.
-type PeerFamily struct {
-	Peer vl1.Address
-	V6   bool
-}
-
-func (f PeerFamily) AppendTo(b []byte) []byte {
-	if f.V6 {
-		return append(f.Peer.Append(b), 6)
-	}
-	return append(f.Peer.Append(b), 4)
-}
-
-// Origin is where a datagram came from, and how to answer.
-type Origin struct {
-	Addr  netip.AddrPort // the sender
-	Local netip.Addr     // address of this member that it was sent to; invalid if the socket has only one
-	Port  int32          // index of the listen address
-	TCP   bool           // through a TCP connection
-}
-
-// Path is one way to reach a peer. The origin never changes. Any worker may read and write the atomics; each is independent of the others.
-type Path struct {
-	Origin
-	Heard     atomic.Int64  // ms, last authentic direct packet
-	Missed    atomic.Int32  // ECHOs unanswered in a row; beside heard, because relays read both
-	Doubts    atomic.Int32  // ECHOs left unanswered while another member claimed the peer
-	Proved    atomic.Int64  // ms, when the last answered ECHO was sent
-	Answered  atomic.Int64  // ms, last OK(HELLO)
-	Echoed    atomic.Int64  // ms, last ECHO
-	EchoID    atomic.Uint64 // packet ID of that ECHO as sent; 0: answered
-	Earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see repeatChallenge)
-	EarlierID atomic.Uint64
-	Kept      stamp         // last packet of a kind that clients send only on paths that they keep (see keeps)
-	Acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive
-	RTT       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
-	Credit    atomic.Int32  // bytes that it may get while it is not confirmed (budget.go)
-	Confirmed atomic.Bool   // the peer answered an ECHO here
-	SentTo    atomic.Uint32 // port of this member in its last HELLO; 0: unknown
-
-	Hello atomic.Pointer[PendingHello] // nil: none
-}
-
-// PendingHello is a HELLO on an unconfirmed path, which was answered without the newer worlds that its sender needs. They follow when the
-// path is confirmed.
-type PendingHello struct {
-	ID     uint64 // packet ID
-	At     int64  // ms, of this member
-	Worlds []byte
-}
-
-// Family returns the index of an address family in the arrays of a session.
-func Family(a netip.Addr) int { return Index(!a.Is4()) }
-
-func Index(v6 bool) int {
-	if v6 {
-		return 1
-	}
-	return 0
-}
 
 // Live returns the path, or nil if the peer has been silent on it for too long.
 func Live(at *atomic.Pointer[Path], now int64) *Path {
@@ -122,12 +109,3 @@ func better(a, b *Path) *Path {
 	}
 	return a
 }
-
-// IsIPv6 reports the address family.
-func (o Origin) IsIPv6() bool { return !o.Addr.Addr().Is4() }
-
-// Limits of paths.
-const (
-	MaxPaths  = 12 // per peer: three sockets, two families, two addresses of this member
-	MaxMissed = 4  // unanswered ECHOs after which a path gets no more
-)

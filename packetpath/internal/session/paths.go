@@ -68,7 +68,7 @@ func (s *Session) Movable(v6 bool, now int64) bool {
 	return at != nil && !at.TCP
 }
 
-// HeardSince is like freshest, but the path must have a packet at or after since, in ms since 1970.
+// HeardSince is like [Session.Freshest], but the path must have a packet at or after since, in ms since 1970.
 func (s *Session) HeardSince(v6 bool, since int64) *Path {
 	if m := s.Main[Index(v6)].Load(); m != nil && m.Confirmed.Load() && m.Heard.Load() >= since {
 		return m
@@ -314,6 +314,7 @@ func (s *Session) pathFrom(from Origin) *Path {
 	return s.Find(from)
 }
 
+// Find returns the path with an origin, or nil.
 func (s *Session) Find(from Origin) *Path {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -325,6 +326,7 @@ func (s *Session) Find(from Origin) *Path {
 	return nil
 }
 
+// HasPaths reports whether the session has any path, confirmed or not.
 func (s *Session) HasPaths() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -2,21 +2,6 @@ package session
 
 import "sync/atomic"
 
-func (s *Session) NoteInvited(now int64) {
-	s.Invited.Set(now)
-	s.Marks.Set(MarkHurried, false)
-}
-
-// IsHurried reports whether the NAT of a client needs more frequent keep-alives.
-func (s *Session) IsHurried(now int64) bool {
-	return s.Marks.Has(MarkHurried) && s.Invited.Since(now) < hurryFor
-}
-
-// IsForOther reports whether the session exists only because of another member.
-func (s *Session) IsForOther() bool {
-	return s.Best.Load() == nil && (s.Standby.Load() != nil || s.Marks.Has(MarkProbed))
-}
-
 // Standby is the state of a peer at its standby member. The session has no path there, so nothing else sends to the peer.
 type Standby struct {
 	Until      atomic.Int64         // ms
@@ -33,11 +18,6 @@ func (sb *Standby) ReachesPeer() bool {
 	return at != nil && at.Earlier.Load()-at.Heard.Load() <= ProveFor
 }
 
-// AskStandbySoon brings the next message to the standby forward, to a time when the log has the latest news about the peer.
-func (s *Session) AskStandbySoon(now int64) {
-	s.Stood.Set(min(s.Stood.Ms(), now+newsInLog-StandbyEvery))
-}
-
 // PathFrom returns the path of the standby with an origin, or nil.
 func (sb *Standby) PathFrom(from Origin) *Path {
 	for _, at := range [2]*Path{sb.At.Load(), sb.Challenged.Load()} {
@@ -46,4 +26,25 @@ func (sb *Standby) PathFrom(from Origin) *Path {
 		}
 	}
 	return nil
+}
+
+// NoteInvited records that the peer was asked to open its NAT again.
+func (s *Session) NoteInvited(now int64) {
+	s.Invited.Set(now)
+	s.Marks.Set(MarkHurried, false)
+}
+
+// IsHurried reports whether the NAT of a client needs more frequent keep-alives.
+func (s *Session) IsHurried(now int64) bool {
+	return s.Marks.Has(MarkHurried) && s.Invited.Since(now) < hurryFor
+}
+
+// IsForOther reports whether the session exists only because of another member.
+func (s *Session) IsForOther() bool {
+	return s.Best.Load() == nil && (s.Standby.Load() != nil || s.Marks.Has(MarkProbed))
+}
+
+// AskStandbySoon brings the next message to the standby forward, to a time when the log has the latest news about the peer.
+func (s *Session) AskStandbySoon(now int64) {
+	s.Stood.Set(min(s.Stood.Ms(), now+newsInLog-StandbyEvery))
 }

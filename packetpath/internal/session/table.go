@@ -17,6 +17,7 @@ type Table struct {
 	ForOthers atomic.Int64
 }
 
+// NewTable returns an empty table.
 func NewTable(maxSessions int) *Table {
 	t := &Table{Max: int64(maxSessions)}
 	t.Prepare()
@@ -26,8 +27,10 @@ func NewTable(maxSessions int) *Table {
 // Insert adds s, or returns the present session of the address. It returns nil if the table is full.
 func (t *Table) Insert(s *Session) *Session { return t.InsertUpTo(s, t.Limit()) }
 
+// Limit returns the number of sessions from which [Table.Insert] fails.
 func (t *Table) Limit() int64 { return t.Max + min(t.Max, t.ForOthers.Load()) }
 
+// HasRoomForOthers reports whether one more session may exist only because of another member.
 func (t *Table) HasRoomForOthers() bool { return t.ForOthers.Load() < t.Max }
 
 // InsertForOther adds the session of a peer of another member, or returns the present session of the address. It returns nil if the
@@ -40,7 +43,7 @@ func (t *Table) InsertForOther(s *Session, limit int64) *Session {
 	return present
 }
 
-// InsertUpTo is insert with another limit.
+// InsertUpTo is [Table.Insert] with another limit.
 func (t *Table) InsertUpTo(s *Session, limit int64) *Session {
 	return t.Add(s.ID.Address, s, limit)
 }
@@ -85,7 +88,7 @@ func PrefetchBestPaths(sessions []*Session, lines *prefetch.Lines) {
 	lines.Fetch()
 }
 
-// prefetchVisits loads what the maintenance loop needs to visit up to visitBatch sessions.
+// prefetchVisits loads what the maintenance loop needs to visit up to [VisitBatch] sessions.
 func prefetchVisits(sessions []*Session, lines *prefetch.Lines) {
 	for _, s := range sessions {
 		if s == nil { // without this test, the compiler would add one that reads the session

@@ -25,14 +25,3 @@ const (
 	hurryFor       = 1_800_000 // ms for which the keep-alives are more frequent; the cause may also have been a short sleep
 	StandbyEvery   = 30_000    // ms between two choices of the standby of a peer
 )
-
-// Versions of the protocol.
-const (
-	// EchoUngated is the first protocol version whose clients answer every ECHO.
-	EchoUngated = 12
-	// Introduces is the last protocol version whose clients do not know redirects. They move with a RENDEZVOUS that names the root.
-	Introduces = 4
-)
-
-// VisitBatch is the number of entries whose memory is loaded at once.
-const VisitBatch = 32

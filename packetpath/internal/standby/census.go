@@ -15,6 +15,7 @@ type Census struct {
 	withoutStandby int // those of them for which no standby has confirmed that it reaches them
 }
 
+// Count adds a session.
 func (c *Census) Count(s *session.Session, now int64) {
 	switch at := s.Best.Load(); {
 	case s.IsForOther():

@@ -182,7 +182,7 @@ func (w *Worker) ParkedPacket(p vl1.Packet, from session.Origin) (s *session.Ses
 		return nil, true
 	}
 	if p.Hops() == 0 && from == parked.at {
-		if p.Verb() == vl1.VerbPushDirectPaths { // see standbyPacket
+		if p.Verb() == vl1.VerbPushDirectPaths { // see [Worker.HandlePacket]
 			return nil, true
 		}
 		if parked.takeAnswer(p) {

@@ -47,18 +47,18 @@ func (r *Standbys) NewWorker(w *core.Worker) *Worker { return &Worker{Worker: w,
 //
 //	member                      standby                    client
 //	  ├── standby ───────────────►│ every half minute, until it is ready
-//	  │◄────────────── probeReady ─┤ unless the NAT is open
+//	  │◄─────────────────── ready ─┤ unless the NAT is open
 //	  ├── RENDEZVOUS: the root is at the standby ─────────►│
 //	  │                           │◄──────────────── ECHO ──┤ it opens the NAT
 //	  │                           ├── ECHO, hops 1 ────────►│ at once, and after each peers.keep_warm of silence
 //	  │                           │◄────────────────── OK ──┤
-//	  │◄──────────── standbyReady ─┤
+//	  │◄─────────── standby ready ─┤
 //
 // A standby goes on by itself for as long as the log makes it the successor of the client, and says when it ends. In case that message
 // is lost, the member asks again whenever it reports the client to the log, which it does about every ten minutes.
-// While nothing else happens, a standby needs no session (standby_parked.go).
+// While nothing else happens, a standby needs no session (parked.go).
 //
-// As with a measurement (measure.go), the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
+// As with a measurement of package handoff, the client learns no path from this. Clients before 1.10.3 need no standby, because they try all members
 // all the time.
 const (
 	StandbyFor       = 100_000 // ms for which a standby lasts after a message, or after it has last been the successor in the log
@@ -210,7 +210,7 @@ func (w *Worker) Resign(s *session.Session) {
 	}
 }
 
-// endStandbyAndSession also ends a session that has no other purpose. It would count as one of a device of this member.
+// resignAndEndSession also ends a session that has no other purpose. It would count as one of a device of this member.
 func (w *Worker) resignAndEndSession(s *session.Session) {
 	w.Resign(s)
 	if !s.HasPaths() && !s.Marks.Has(session.MarkProbed) {
@@ -346,7 +346,7 @@ func (w *Worker) askToOpen(s *session.Session, sb *session.Standby) {
 	for _, v6 := range [2]bool{false, true} {
 		member := w.MemberOf(s.ID.Address, v6)
 		if member != 0 && member != w.Member && s.Freshest(v6, w.Now) == nil {
-			w.NotifyAbout(member, core.KindProbeReady, session.PeerFamily{s.ID.Address, v6})
+			w.NotifyAbout(member, core.KindProbeReady, session.PeerFamily{Peer: s.ID.Address, V6: v6})
 			return
 		}
 	}

@@ -256,7 +256,7 @@ var CounterDefs = [NumCounters]CounterDef{
 	PredictionsLimited:    {"prediction_postponed_steps", "Probes and attempts postponed because a budget was spent, no port was free, or too many were waiting."},
 }
 
-// counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic
+// Counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic
 // operation per packet.
 type Counters struct {
 	changed   [(NumCounters + 63) / 64]uint64 // a bit for each counter
@@ -265,13 +265,16 @@ type Counters struct {
 	_         [64]byte // keeps the words of other workers out of the last cache line
 }
 
+// Add adds n to a counter.
 func (c *Counters) Add(k Counter, n int) {
 	c.n[k] += uint64(n)
 	c.changed[k/64] |= 1 << (k % 64)
 }
 
+// Inc adds 1 to a counter.
 func (c *Counters) Inc(k Counter) { c.Add(k, 1) }
 
+// Publish shows the changed counters to other goroutines.
 func (c *Counters) Publish() {
 	for i, word := range c.changed {
 		for ; word != 0; word &= word - 1 {
