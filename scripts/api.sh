@@ -19,20 +19,25 @@ run() { "$GO" run -exec 'env GOOS=linux GOARCH=amd64' "$@"; }
 apidiff() { run "$APIDIFF" -m "$@" 2> >(grep -v '^Ignoring internal package' >&2); }
 
 # compile FILE DIRECTORY: turns the declarations in FILE into a module with the dependencies of the one in DIRECTORY, and that into
-# the file $work/promised.zip for apidiff.
+# the file $work/NAME.zip for apidiff, where FILE is NAME.txt.
 compile() {
-  mkdir "$work/module"
-  cp "$2/go.mod" "$2/go.sum" "$work/module"
-  awk -v root="$work/module" '
+  local name
+  name=$(basename "$1" .txt)
+  mkdir "$work/$name"
+  cp "$2/go.mod" "$2/go.sum" "$work/$name"
+  awk -v root="$work/$name" '
     /^-- .* --$/ { close(file); system("mkdir -p \"" root "/" $2 "\""); file = root "/" $2 "/api.go"; next }
     /^func / { $0 = $0 " { panic(0) }" }
     file { print > file }' "$1"
-  (cd "$work/module" && apidiff -w "$work/promised.zip" "$MODULE")
+  (cd "$work/$name" && apidiff -w "$work/$name.zip" "$MODULE")
 }
 
+# Both sides are declarations, so a type may move to an internal package if it leaves an alias: see api/public_names.go.
 check() {
+  run ./scripts/api . >"$work/present.txt"
   compile "$PROMISED" .
-  apidiff -incompatible "$work/promised.zip" "$MODULE" >"$work/changes"
+  compile "$work/present.txt" .
+  apidiff -incompatible "$work/promised.zip" "$work/present.zip" >"$work/changes"
   sed -e '/^#/d' -e '/^$/d' "$ALLOWED" >"$work/allowed"
   local rc=0
   grep -v -x -E -f "$work/allowed" "$work/changes" || rc=$?
@@ -49,8 +54,9 @@ promise() {
   run ./scripts/api "$1" >>"$work/promised.txt"
 
   # A name that the file lacks would be unprotected, so apidiff must find no difference, not even an addition.
-  compile "$work/promised.txt" "$1"
-  (cd "$1" && apidiff "$work/promised.zip" "$MODULE") >"$work/changes"
+  run ./scripts/api -literal "$1" >"$work/literal.txt"
+  compile "$work/literal.txt" "$1"
+  (cd "$1" && apidiff "$work/literal.zip" "$MODULE") >"$work/changes"
   if grep -v -E "^Compatible changes:$|^- package $MODULE/(cmd|scripts)/.*: added$" "$work/changes"; then
     echo "$PROMISED is unchanged: scripts/api prints these names wrongly; fix it first" >&2
     return 1

@@ -12,9 +12,10 @@ import (
 )
 
 // declarations returns the exported names of the packages as Go source without function bodies. Each package follows a line
-// "-- directory --". Unexported and internal types appear only if an exported name refers to them.
-func declarations(packages []*types.Package) string {
-	files := fileSet{}
+// "-- directory --". Unexported and internal types appear only if an exported name refers to them. A type that has an entry in
+// public is declared under that name.
+func declarations(packages []*types.Package, public publicNames) string {
+	files := fileSet{byPath: map[string]*file{}, public: public}
 	for _, pkg := range packages {
 		f := files.of(pkg)
 		for _, name := range pkg.Scope().Names() {
@@ -24,8 +25,8 @@ func declarations(packages []*types.Package) string {
 		}
 	}
 	var out strings.Builder
-	for _, path := range slices.Sorted(maps.Keys(files)) {
-		f := files[path]
+	for _, path := range slices.Sorted(maps.Keys(files.byPath)) {
+		f := files.byPath[path]
 		fmt.Fprintf(&out, "\n-- %s --\npackage %s\n\n", strings.TrimPrefix(path, module), f.pkg.Name())
 		for _, name := range slices.Sorted(maps.Keys(f.imports)) {
 			fmt.Fprintf(&out, "import %s %q\n", name, f.imports[name])
@@ -37,8 +38,11 @@ func declarations(packages []*types.Package) string {
 	return out.String()
 }
 
-// fileSet holds one file for each package, by import path.
-type fileSet map[string]*file
+// fileSet holds one file for each package.
+type fileSet struct {
+	byPath map[string]*file
+	public publicNames
+}
 
 // file collects the declarations of one package.
 type file struct {
@@ -49,10 +53,10 @@ type file struct {
 }
 
 func (s fileSet) of(pkg *types.Package) *file {
-	if s[pkg.Path()] == nil {
-		s[pkg.Path()] = &file{set: s, pkg: pkg, imports: map[string]string{}, declared: map[string]string{}}
+	if s.byPath[pkg.Path()] == nil {
+		s.byPath[pkg.Path()] = &file{set: s, pkg: pkg, imports: map[string]string{}, declared: map[string]string{}}
 	}
-	return s[pkg.Path()]
+	return s.byPath[pkg.Path()]
 }
 
 func (f *file) declare(obj types.Object) {
@@ -89,10 +93,10 @@ func (f *file) constant(c *types.Const) string {
 }
 
 func (f *file) typeWithMethods(obj *types.TypeName) string {
-	if alias, ok := obj.Type().(*types.Alias); ok {
+	if alias, ok := obj.Type().(*types.Alias); ok && !f.set.public.defines(obj) {
 		return fmt.Sprintf("type %s%s = %s\n", obj.Name(), f.typeParams(alias.TypeParams()), f.spell(alias.Rhs()))
 	}
-	named := obj.Type().(*types.Named)
+	named := types.Unalias(obj.Type()).(*types.Named)
 	var methods []string
 	for m := range named.Methods() {
 		if m.Exported() || f.interfaceNeeds(m) {
@@ -157,13 +161,40 @@ func (f *file) typeParams(list *types.TypeParamList) string {
 
 // spell returns t as this file writes it, and adds the declarations and imports that t needs.
 func (f *file) spell(t types.Type) string {
+	internal := map[string]string{} // the spelling of internal types, by what internalName matches
 	visitTypeNames(t, func(obj *types.TypeName) {
-		if obj.Pkg() != nil && strings.HasPrefix(obj.Pkg().Path(), module) {
-			f.set.of(obj.Pkg()).declare(obj)
+		if obj.Pkg() == nil || !strings.HasPrefix(obj.Pkg().Path(), module) {
+			return
+		}
+		home, declared := f.homeOf(obj)
+		home.declare(declared)
+		if isInternal(obj.Pkg().Path()) {
+			internal["<"+obj.Pkg().Path()+">."+obj.Name()] = strings.TrimPrefix(f.importName(home.pkg)+"."+declared.Name(), ".")
 		}
 	})
-	return compilerName.ReplaceAllString(types.TypeString(t, f.importName), "_")
+	text := types.TypeString(t, func(pkg *types.Package) string {
+		if isInternal(pkg.Path()) {
+			return "<" + pkg.Path() + ">"
+		}
+		return f.importName(pkg)
+	})
+	text = internalName.ReplaceAllStringFunc(text, func(name string) string { return internal[name] })
+	return compilerName.ReplaceAllString(text, "_")
 }
+
+// homeOf returns the file that declares a type which f refers to, and the name that it has there.
+func (f *file) homeOf(obj *types.TypeName) (*file, *types.TypeName) {
+	if alias := f.set.public[obj]; alias != nil {
+		return f.set.of(alias.Pkg()), alias
+	}
+	if !obj.Exported() && isInternal(obj.Pkg().Path()) { // it goes with the type that refers to it
+		return f, obj
+	}
+	return f.set.of(obj.Pkg()), obj
+}
+
+// internalName matches an internal type while its spelling is open. The qualifier of [types.TypeString] sees only the package.
+var internalName = regexp.MustCompile(`<[\w./]+>\.\w+`)
 
 // compilerName matches the names that the compiler gives to the results of a function that ranges over an iterator.
 var compilerName = regexp.MustCompile(`#rv\d+`)

@@ -6,6 +6,7 @@ package main
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"go/importer"
 	"go/token"
@@ -19,13 +20,19 @@ import (
 const module = "github.com/rootd/rootd/"
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: api DIRECTORY")
+	isLiteral := flag.Bool("literal", false, "declare internal types in their own packages, not in place of their exported aliases")
+	flag.Parse()
+	if flag.NArg() != 1 {
+		fmt.Fprintln(os.Stderr, "usage: api [-literal] DIRECTORY")
 		os.Exit(2)
 	}
-	packages, err := loadPublicPackages(os.Args[1])
+	packages, err := loadPublicPackages(flag.Arg(0))
 	if err == nil {
-		_, err = io.WriteString(os.Stdout, declarations(packages))
+		var public publicNames
+		if !*isLiteral {
+			public = findPublicNames(packages)
+		}
+		_, err = io.WriteString(os.Stdout, declarations(packages, public))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "api:", err)
@@ -46,7 +53,7 @@ func loadPublicPackages(dir string) ([]*types.Package, error) {
 	for line := range bytes.Lines(listed) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(string(line)), " ")
 		path, file, _ := strings.Cut(rest, " ")
-		if name != "main" && !strings.Contains(path+"/", "/internal/") {
+		if name != "main" && !isInternal(path) {
 			paths = append(paths, path)
 			exportFiles[path] = file
 		}
