@@ -57,7 +57,7 @@ func (r *Root) isMoon(a vl1.Address) bool {
 // relayRate returns how many bytes per second the root relays to a device; 0: no limit.
 func (w *worker) relayRate(to vl1.Address) float64 {
 	rate := w.Limits.RelayTo
-	if w.GuestRate == 0 || rate != 0 && rate < w.GuestRate || w.Verdict(to)&core.IsGuest == 0 {
+	if w.GuestRate == 0 || (rate != 0 && rate < w.GuestRate) || w.Verdict(to)&core.IsGuest == 0 {
 		return rate
 	}
 	return w.GuestRate

@@ -16,7 +16,7 @@ import (
 // inDoubt reports whether packets on a path probably do not arrive.
 func (w *worker) inDoubt(at *session.Path) bool {
 	keptOpenFor := w.KeepWarm.Milliseconds()
-	return at.Unanswered() || keptOpenFor != 0 && w.Now-at.Heard.Load() > keptOpenFor+2*core.VisitEvery
+	return at.Unanswered() || (keptOpenFor != 0 && w.Now-at.Heard.Load() > keptOpenFor+2*core.VisitEvery)
 }
 
 // detour sends a datagram another way, and reports whether it has dealt with it. avoid is the member that should have the receiver.
@@ -43,7 +43,7 @@ func (w *worker) detour(b []byte, hopByte int, from session.Origin, avoid table.
 		b[hopByte]--
 	}
 	// The log may name a member for a family that the receiver has dropped long ago. A packet that arrives twice does less harm.
-	if member == 0 || avoid == w.Member && w.hasRootFor(dest) {
+	if member == 0 || (avoid == w.Member && w.hasRootFor(dest)) {
 		w.pass(b, hopByte, w.Around.Via)
 	}
 	return true

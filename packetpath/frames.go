@@ -28,7 +28,7 @@ type ReturnPath struct {
 }
 
 func (w *worker) toServices(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
-	if w.root.services == nil || at != nil && !at.Confirmed.Load() {
+	if w.root.services == nil || (at != nil && !at.Confirmed.Load()) {
 		w.Inc(Ignored)
 		return
 	}
@@ -81,7 +81,8 @@ func (m *Messenger) agree(c *contact) bool {
 		return true
 	}
 	var err error
-	if c.key, err = m.w.Self.Agree(&c.device.Key); err != nil {
+	c.key, err = m.w.Self.Agree(&c.device.Key)
+	if err != nil {
 		return false
 	}
 	if m.agreed == nil || len(m.agreed) >= maxAgreed {

@@ -179,7 +179,7 @@ func (w *worker) announce(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
 		place := places[session.Family(to.Addr())]
 		places[session.Family(to.Addr())]++
 		port, ok := w.PortFor(to)
-		if !ok || !mine.Has(place) && !mine.Has(place+1) { // two members, because a link may be down
+		if !ok || (!mine.Has(place) && !mine.Has(place+1)) { // two members, because a link may be down
 			continue
 		}
 		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.Now), Identity: *id, SentTo: to}
@@ -255,7 +255,7 @@ func (w *worker) toHosted(p vl1.Packet, from session.Origin) {
 // hostedVerb handles the verbs that clients send to a controller. It ignores the others, which are for devices that exchange frames.
 func (w *worker) hostedVerb(c *contact, p vl1.Packet, from session.Origin) {
 	s := w.Sessions.Get(c.device.Address)
-	if c.root.Load() || s != nil && p.Hops() == 0 && s.ConfirmedAt(from) {
+	if c.root.Load() || (s != nil && p.Hops() == 0 && s.ConfirmedAt(from)) {
 		w.Budget = core.Unlimited
 	}
 	if w.takenByWatcher(c.device.Address, p) {

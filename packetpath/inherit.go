@@ -296,7 +296,8 @@ func (d *importer) head(r *Root) {
 func (d *importer) session() *session.Session {
 	s := new(session.Session)
 	var err error
-	if s.ID, _, err = vl1.DecodeIdentity(d.take(vl1.IdentityLen)); err != nil {
+	s.ID, _, err = vl1.DecodeIdentity(d.take(vl1.IdentityLen))
+	if err != nil {
 		d.err = err
 		return nil
 	}

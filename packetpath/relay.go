@@ -300,7 +300,7 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	switch {
 	case at == nil:
 		w.relayFromView(peer, b, hopByte, session.Origin{})
-	case w.inDoubt(at) && w.detour(b, hopByte, session.Origin{}, w.Member):
+	case w.inDoubt(at) && w.detour(b, hopByte, session.Origin{}, w.Member): // the detour has sent it
 	case !w.mayRelayTo(s, b):
 		w.Inc(RelayLimited)
 	default:

@@ -178,7 +178,7 @@ func (x Wire) UsesRoot(a vl1.Address) bool {
 		return true
 	}
 	if s := x.w.Sessions.Get(a); s != nil {
-		namesNoPlanet := s.IsProbe() || s.Protocol() != 0 && s.Protocol() < probeProtocol
+		namesNoPlanet := s.IsProbe() || (s.Protocol() != 0 && s.Protocol() < probeProtocol)
 		return s.Planet.Load() != 0 || namesNoPlanet || len(r.moons) > 0
 	}
 	var words table.Words

@@ -87,7 +87,7 @@ func (w *Worker) Elsewhere(peer vl1.Address, s *session.Session) (table.MemberID
 	v6, ok6 := state.AttachedIn(&words, true)
 	if s != nil {
 		if at := s.Route(w.Now); at != nil {
-			here := ok4 && v4 == w.Member || ok6 && v6 == w.Member
+			here := (ok4 && v4 == w.Member) || (ok6 && v6 == w.Member)
 			if here || s.Answered(at, w.seenMillis(words.LastSeen()), w.Now) {
 				return 0, false
 			}

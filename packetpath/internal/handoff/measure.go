@@ -220,7 +220,7 @@ func (c *Manager) advanceMeasurements(state *fsm.State) {
 	for key, run := range c.runs {
 		isRunning := func(s probeSeries) bool { return !s.isOver(w.Now) }
 		switch {
-		case w.Now < run.nextMs:
+		case w.Now < run.nextMs: // its next step is not due
 		case !w.AttachedHere(run.s, key.V6) || run.s.Leaves(run.at, w.Now):
 			c.endRun(key)
 		case slices.ContainsFunc(run.series, isRunning):

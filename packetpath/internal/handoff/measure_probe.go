@@ -101,7 +101,7 @@ func (w *Worker) ProbePacket(s *session.Session, p vl1.Packet, from session.Orig
 			return false
 		}
 		isSample := w.takeSample(s, peer, id, from)
-		return isSample || s.Standby.Load() == nil && s.Find(from) == nil // late or repeated, unless the ECHO was sent on a path
+		return isSample || (s.Standby.Load() == nil && s.Find(from) == nil) // late or repeated, unless the ECHO was sent on a path
 	case vl1.VerbPushDirectPaths: // clients send their addresses with other answers now and then
 		return s.Find(from) == nil
 	}

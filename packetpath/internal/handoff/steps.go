@@ -171,7 +171,7 @@ func (c *Manager) gone(state *fsm.State, m *move, rec *table.Record) (over bool)
 	// The log may show late that the target has the peer. Until it does, or the peer is back, this member is the only one that watches the
 	// peer.
 	at := m.s.Freshest(m.v6, c.w.Now)
-	return !ok || id != c.w.Member || at != nil && at.Heard.Load() > m.sentAt+quietFor
+	return !ok || id != c.w.Member || (at != nil && at.Heard.Load() > m.sentAt+quietFor)
 }
 
 // offerBack ends the silence, and lets the client choose. This member is cut off, so no log will tell it whether the target has failed,

@@ -204,7 +204,7 @@ func (w *Worker) Probe(b *Watch, hasClients bool) recovery.Scope {
 	}
 	state := w.View.State()
 	mine := placement.ShareOf(state, w.Member)
-	isNeeded := hasClients || mine.Members > 1 && state.Peers > 0 // other members rely on its share
+	isNeeded := hasClients || (mine.Members > 1 && state.Peers > 0) // other members rely on its share
 	if !isNeeded || w.Fenced.Load() {
 		b.pause(isNeeded)
 		return noSweep
@@ -260,7 +260,7 @@ func (w *Worker) reasonsFor(b *Watch, o *watchedRoot, mine placement.Share) prob
 			continue
 		}
 		reached := other.Verdict == RootWell && !other.unreached()
-		rootIsWell, rootIsWatched = rootIsWell || reached, rootIsWatched || reached && mine.Has(other.place)
+		rootIsWell, rootIsWatched = rootIsWell || reached, rootIsWatched || (reached && mine.Has(other.place))
 		// Its root must say at another address whether it deals with the failure.
 		mayFail := other.WasWell && !other.takenOver && other.history.Missed() > 1 && w.Now-other.changedMs < rescueTakes
 		r.alert = r.alert || mayFail && o.Verdict == RootWell
@@ -268,7 +268,7 @@ func (w *Worker) reasonsFor(b *Watch, o *watchedRoot, mine placement.Share) prob
 	// An address that was never well may be of a family in which this member has no route.
 	r.open = o.Verdict == RootUnknown || !rootIsWell || o.WasWell && (o.Verdict != RootWell || o.unreached())
 	// This member must notice by itself that the whole root fails. And while another member is silent, detours are likely.
-	r.assigned = r.assigned || r.via && (!rootIsWatched || len(w.Around.Silent) > 0)
+	r.assigned = r.assigned || (r.via && (!rootIsWatched || len(w.Around.Silent) > 0))
 	return r
 }
 

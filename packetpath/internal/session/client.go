@@ -25,7 +25,7 @@ var (
 // Settled reports whether the client uses only one member of a root.
 func (s *Session) Settled() bool {
 	v := s.Version.Load()
-	return v&0xffffffff >= SettledVersion || v != 0 && byte(v>>32) <= Introduces
+	return v&0xffffffff >= SettledVersion || (v != 0 && byte(v>>32) <= Introduces)
 }
 
 // ShowsKeptPath reports whether the client sends packets with this verb only on paths that it keeps. Clients that measure all members keep a path

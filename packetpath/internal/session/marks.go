@@ -34,7 +34,7 @@ func (m *marks) SetNew(which Mark) bool {
 // Set sets or clears a mark.
 func (m *marks) Set(which Mark, on bool) {
 	switch {
-	case m.Has(which) == on:
+	case m.Has(which) == on: // a store would only make other cores load the line again
 	case on:
 		m.bits.Or(uint32(which))
 	default:

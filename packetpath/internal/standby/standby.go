@@ -287,7 +287,7 @@ func (w *Worker) challengeAsStandby(s *session.Session, sb *session.Standby, fro
 	}
 	w.SaveBudget(at)
 	p := w.ChallengePacket(s)
-	if at.EchoID.Load() != 0 && w.Now-at.Echoed.Load() < core.ProveEvery || !w.Afford(at, p) {
+	if (at.EchoID.Load() != 0 && w.Now-at.Echoed.Load() < core.ProveEvery) || !w.Afford(at, p) {
 		return at
 	}
 	p.SetHops(1) // so it may also go to a peer that this member has just handed off
@@ -323,7 +323,7 @@ func (w *Worker) KeepOpen(s *session.Session) {
 		if isOnline && !isAwaited && w.Pacer.Take(pace.Standbys, 1, w.Now) { // no peer may be able to reach this member
 			w.askToOpen(s, sb)
 		}
-	case s.Away(at.Addr.Addr(), w.Now):
+	case s.Away(at.Addr.Addr(), w.Now): // an ECHO from here could bring it back
 	case at.Missed.Load() >= standbyMaxMissed:
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
