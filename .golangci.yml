@@ -167,7 +167,7 @@ linters:
         text: always receives
       - linters: [revive] # a list of constants is easier to read with short trailing comments
         text: exported const
-      - path: /deprecated\.go$ # an alias is documented at its target
+      - path: /(deprecated|aliases)\.go$ # an alias is documented at its target
         linters: [revive]
         text: comment on exported type
       - path: ^cmd/internal/lab/compat/ # tests the deprecated names

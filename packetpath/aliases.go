@@ -15,7 +15,7 @@ import (
 type (
 	Version     = core.Version
 	LinkSender  = core.LinkSender
-	HandoffSink = handoff.HandoffSink
+	HandoffSink = handoff.Sink
 	Steer       = handoff.Steer
 	Prediction  = predict.Prediction
 
@@ -44,7 +44,7 @@ type (
 	LimitHits     = limiter.LimitHits
 )
 
-// The same holds for these.
+// The constants of these packages.
 const (
 	ProtocolVersion = core.ProtocolVersion
 	MeasuringLevel  = placement.MeasuringLevel

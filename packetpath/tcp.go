@@ -115,19 +115,6 @@ func (w *worker) directPathsFromMember(b []byte) {
 	}
 }
 
-// askPastRelay sends a request to the former direct paths of a client that no longer answers through the relay of another root. Its UDP
-// may work again. The client keeps them open, because it sends each packet over UDP, too. But it does not notice that before it
-// receives something, and no other root may be left to send it. The request is a WHOIS: after an ECHO, the client would
-// drop the ECHO that confirms the path.
-func (w *worker) askPastRelay(s *session.Session, silent *session.Path) {
-	if !w.FromRoot(silent.Origin) {
-		return
-	}
-	for _, direct := range s.PathsBeforeRelay() {
-		w.Seal(direct, s, vl1.AppendWhois(w.Packet(s.ID.Address, vl1.VerbWhois), w.Self.Address))
-	}
-}
-
 // dropClosed removes the paths of connections that have ended.
 func (w *worker) dropClosed(s *session.Session) {
 	if at := s.Best.Load(); at == nil || !at.TCP || w.root.tcp.Open(at.Addr) {

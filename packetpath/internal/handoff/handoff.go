@@ -23,7 +23,7 @@ import (
 
 // Options configure [Handoffs]. All are optional.
 type Options struct {
-	Log           HandoffSink           // nil: this member makes no handoffs
+	Log           Sink                  // nil: this member makes no handoffs
 	SteerForTests Steer                 // nil: the steering rules of the log decide
 	RoundTrips    func([]fsm.RoundTrip) // nil: this member starts no measurements
 }
@@ -96,9 +96,9 @@ func (w *Worker) End() {
 	}
 }
 
-// HandoffSink takes the steps of handoffs that this member proposes. OfferHandoffs must not block or retain the slice. It need not check
+// Sink takes the steps of handoffs that this member proposes. OfferHandoffs must not block or retain the slice. It need not check
 // the epoch, because the log refuses steps of an earlier one.
-type HandoffSink interface {
+type Sink interface {
 	OfferHandoffs(steps []fsm.Handoff)
 }
 
