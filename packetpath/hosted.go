@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -45,9 +46,9 @@ type contact struct {
 
 const (
 	contactExpiry = 600_000 // ms without a packet after which a contact is forgotten
-	// oldPaths is how long, in ms, devices may still have a path to the previous host of an identity. They drop it after four minutes of
-	// silence.
-	oldPaths = 600_000
+	// oldPaths is how long, in ms, devices may still have a path to the previous host of an identity. They drop it after
+	// [timing.PathExpiry] of silence.
+	oldPaths = max(10*timing.Minute, 2*timing.PathExpiry)
 	// announceEvery is the time, in ms, between two HELLOs to another root. It is shorter than the timeouts of most NATs and roots.
 	announceEvery = 15_000
 )
@@ -178,7 +179,7 @@ func (w *worker) announce(id *vl1.Identity, key *vl1.Key, other *vl1.Root) {
 		place := places[session.Family(to.Addr())]
 		places[session.Family(to.Addr())]++
 		port, ok := w.PortFor(to)
-		if !ok || !mine.Has(place) && !mine.Has(place+1) { // two members, because a link may be down
+		if !ok || (!mine.Has(place) && !mine.Has(place+1)) { // two members, because a link may be down
 			continue
 		}
 		hello := vl1.Hello{Protocol: ProtocolVersion, Major: major, Minor: minor, Revision: revision, Clock: uint64(w.Now), Identity: *id, SentTo: to}
@@ -254,7 +255,7 @@ func (w *worker) toHosted(p vl1.Packet, from session.Origin) {
 // hostedVerb handles the verbs that clients send to a controller. It ignores the others, which are for devices that exchange frames.
 func (w *worker) hostedVerb(c *contact, p vl1.Packet, from session.Origin) {
 	s := w.Sessions.Get(c.device.Address)
-	if c.root.Load() || s != nil && p.Hops() == 0 && s.ConfirmedAt(from) {
+	if c.root.Load() || (s != nil && p.Hops() == 0 && s.ConfirmedAt(from)) {
 		w.Budget = core.Unlimited
 	}
 	if w.takenByWatcher(c.device.Address, p) {

@@ -88,7 +88,7 @@ func (w *worker) pass(b []byte, hopByte int, to session.Origin) {
 	if w.watches != nil {
 		w.showRelayed(b, hopByte == headHops)
 	}
-	b[hopByte]++ // below maxHops, so there is no carry into the flags
+	b[hopByte]++ // below core.MaxHops, so there is no carry into the flags
 	w.Post(to, b)
 }
 
@@ -300,7 +300,7 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 	switch {
 	case at == nil:
 		w.relayFromView(peer, b, hopByte, session.Origin{})
-	case w.inDoubt(at) && w.detour(b, hopByte, session.Origin{}, w.Member):
+	case w.inDoubt(at) && w.detour(b, hopByte, session.Origin{}, w.Member): // the detour has sent it
 	case !w.mayRelayTo(s, b):
 		w.Inc(RelayLimited)
 	default:
@@ -359,7 +359,7 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 		}
 	default:
 		if len(body) == vl1.AddressLen+1 {
-			w.messageAbout(member, kind, session.PeerFamily{vl1.AddressFrom(body), body[vl1.AddressLen] != 4})
+			w.messageAbout(member, kind, session.PeerFamily{Peer: vl1.AddressFrom(body), V6: body[vl1.AddressLen] != 4})
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -35,10 +36,9 @@ import (
 // its part. measure_probe.go has that of the rival, and measure_log.go writes the results to the log for other members.
 const (
 	// probeGap is the time between two probes by one member, in ms. Clients answer one ECHO in 166 ms on each path, and drop others.
-	// For the same reason, a reset that follows another one within this time is repeated.
-	probeGap = 300
+	probeGap = timing.EchoEvery
 	// serialProbeGap is the time between any two probes of a client before 1.6, which answers one ECHO a second from all members together.
-	serialProbeGap = 1_500
+	serialProbeGap = timing.OldEchoGap + timing.Jitter
 
 	// measurementsAtOnce may run at any rate of probes. At a high one, there may be as many as the probes of a second pay for.
 	measurementsAtOnce = 256
@@ -48,7 +48,6 @@ const (
 	longestSample = 10_000 // ms: a longer round trip means that the client was asleep
 	rowsArrive    = 15     // s after a handoff within which the measurement that caused it is in the log
 	guessAbove    = 100    // ms: a peer that is nearer to its member waits for its measurement, however long that takes
-
 )
 
 // measuring is the part of a session that only measured peers need.
@@ -139,7 +138,7 @@ type measurementRun struct {
 // measureIfDue starts a measurement of a peer of this member, or adopts one from the log. It reports whether the budget is spent and the
 // peer should be moved by a guess meanwhile.
 func (c *Manager) measureIfDue(state *fsm.State, s *session.Session, rec *table.Record, v6 bool) (guess bool) {
-	w, key := c.w, session.PeerFamily{s.ID.Address, v6}
+	w, key := c.w, session.PeerFamily{Peer: s.ID.Address, V6: v6}
 	var p steer.Peer
 	placement.SteerRecord(&p, state, rec, v6)
 	at, held := s.Family(v6).Load(), lastMeasurement(s, v6)
@@ -221,7 +220,7 @@ func (c *Manager) advanceMeasurements(state *fsm.State) {
 	for key, run := range c.runs {
 		isRunning := func(s probeSeries) bool { return !s.isOver(w.Now) }
 		switch {
-		case w.Now < run.nextMs:
+		case w.Now < run.nextMs: // its next step is not due
 		case !w.AttachedHere(run.s, key.V6) || run.s.Leaves(run.at, w.Now):
 			c.endRun(key)
 		case slices.ContainsFunc(run.series, isRunning):
@@ -330,12 +329,12 @@ func (w *Worker) Measured(s *session.Session, at *session.Path, ms int64) {
 	w.queueSample(s, rttSample{s.FamilyOf(at), w.Member, ms})
 }
 
-// SampleFromMember handles a message of kindSample.
+// SampleFromMember handles a message of [core.KindSample].
 func (w *Worker) SampleFromMember(from table.MemberID, b []byte) {
 	if len(b) < vl1.AddressLen+3 {
 		return
 	}
-	f := session.PeerFamily{vl1.AddressFrom(b), b[vl1.AddressLen] != 4}
+	f := session.PeerFamily{Peer: vl1.AddressFrom(b), V6: b[vl1.AddressLen] != 4}
 	if s := w.Sessions.Get(f.Peer); s != nil {
 		w.queueSample(s, rttSample{f, from, int64(binary.BigEndian.Uint16(b[vl1.AddressLen+1:]))})
 	}

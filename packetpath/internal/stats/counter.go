@@ -203,7 +203,7 @@ var CounterDefs = [NumCounters]CounterDef{
 	LinkMessages:          {"link_messages", "Messages received from other members: introductions, multicast."},
 	FencedDropped:         {"fenced_packets", "Datagrams ignored because the cluster considers this member dead."},
 	RescuesBegun:          {"rescue_peers", "Devices of lost members that this member tries to take over."},
-	RescuePushes:          {"rescue_push_packets", "Failover redirects sent through another root."},
+	RescuePushes:          {"rescue_push_packets", "Failover redirects, sent on a path to the device or through another root."},
 	RescuePins:            {"rescue_pin_packets", "Redirects that removed the dead path of a device after failover."},
 	Rescued:               {"rescued_peers", "Devices that failed over to this member."},
 	RescuedElsewhere:      {"rescued_elsewhere_peers", "Stranded devices that attached to another member."},
@@ -217,12 +217,12 @@ var CounterDefs = [NumCounters]CounterDef{
 	HandoffHintsDropped:   {"handoff_dropped_hints", "Handoffs postponed because too many were waiting."},
 	RescuesGivenUp:        {"rescue_given_up_peers", "Stranded devices that did not arrive: they are offline or unreachable."},
 	Roams:                 {"roamed_peers", "Devices that changed their external endpoint."},
-	RoamsDropped:          {"roam_dropped_steps", "Introductions after a change of endpoint, and tests of paths, dropped because too many were waiting. Resets are never dropped."},
-	PathResets:            {"path_reset_peers", "Devices made to test their direct paths, because one end of a path has moved or a root has failed."},
+	RoamsDropped:          {"roam_dropped_steps", "Always 0, because no such step is dropped. The problem repairs-overdue shows when they wait too long."},
+	PathResets:            {"path_reset_peers", "Resets, which make a device test its paths, because one end of a path has changed, or a member or another root has failed."},
 	PathChecks:            {"path_check_packets", "ECHOs to devices whose keepalives stopped, or in the address family that they do not use."},
 	PathsBroken:           {"broken_paths", "Paths on which a device did not answer these ECHOs."},
 	Reopenings:            {"reopen_packets", "Packets through another root that asked a device to open its NAT for this member."},
-	Sweeps:                {"sweeps", "Resets of all devices that may be affected, because another root or this member failed or came back, or a port closed."},
+	Sweeps:                {"sweeps", "Events after which all devices that may be affected are reset: another root failed, this member came back, or a port closed."},
 	Detours:               {"relay_detour_packets", "Packets relayed through another root or member, because the usual way was missing or in doubt."},
 	Decisions:             {"steering_decisions", "Steering decisions."},
 	DecisionsToMove:       {"steering_move_decisions", "Steering decisions to move a device."},
@@ -256,7 +256,7 @@ var CounterDefs = [NumCounters]CounterDef{
 	PredictionsLimited:    {"prediction_postponed_steps", "Probes and attempts postponed because a budget was spent, no port was free, or too many were waiting."},
 }
 
-// counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic
+// Counters belong to one goroutine, which updates plain integers. It publishes the changed ones once per batch, so counting needs no atomic
 // operation per packet.
 type Counters struct {
 	changed   [(NumCounters + 63) / 64]uint64 // a bit for each counter
@@ -265,13 +265,16 @@ type Counters struct {
 	_         [64]byte // keeps the words of other workers out of the last cache line
 }
 
+// Add adds n to a counter.
 func (c *Counters) Add(k Counter, n int) {
 	c.n[k] += uint64(n)
 	c.changed[k/64] |= 1 << (k % 64)
 }
 
+// Inc adds 1 to a counter.
 func (c *Counters) Inc(k Counter) { c.Add(k, 1) }
 
+// Publish shows the changed counters to other goroutines.
 func (c *Counters) Publish() {
 	for i, word := range c.changed {
 		for ; word != 0; word &= word - 1 {
