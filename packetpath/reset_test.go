@@ -3,6 +3,7 @@ package packetpath_test
 import (
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -138,6 +139,7 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 						c.sendPulse()
 					}
 					if i == 0 {
+						synctest.Wait() // until the member has the pulse
 						tc.now(l)
 					}
 					c.live(3 * time.Second)

@@ -32,13 +32,21 @@ type try struct {
 // A client follows eight redirects in a row. The first three and the pins stay below that, and each later one begins a new row.
 var plans = [...][]try{
 	AfterFailure: {
-		{0, Redirect | Greet}, {otherMemberFirst, Redirect}, {4 * timing.Second, Redirect | Greet},
-		{4*timing.Second + timing.GateReopens, Redirect | Greet}, {2 * timing.Minute, Redirect}, {5 * timing.Minute, Redirect},
+		{0, Redirect | Greet},
+		{otherMemberFirst, Redirect},
+		{4 * timing.Second, Redirect | Greet},
+		{4*timing.Second + timing.GateReopens, Redirect | Greet},
+		{2 * timing.Minute, Redirect},
+		{5 * timing.Minute, Redirect},
 		{SearchFor, GivenUp},
 	},
 	WithOldPlanet: {
-		{0, Redirect | Greet}, {4 * timing.Second, Redirect}, {10 * timing.Second, Redirect | Greet},
-		{timing.Minute, Redirect | Greet}, {3 * timing.Minute, Redirect}, {330 * timing.Second, Redirect},
+		{0, Redirect | Greet},
+		{4 * timing.Second, Redirect},
+		{10 * timing.Second, Redirect | Greet},
+		{timing.Minute, Redirect | Greet},
+		{3 * timing.Minute, Redirect},
+		{330 * timing.Second, Redirect},
 		{SearchFor, GivenUp},
 	},
 	AfterRestart: {{0, Greet}, {RetryAfter, Greet}, {2 * RetryAfter, Greet}, {3 * RetryAfter, GivenUp}},

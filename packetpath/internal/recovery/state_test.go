@@ -89,7 +89,8 @@ func TestStep(t *testing.T) {
 		{"it does not", doubted, []moment{doubt}, "0 echo, 300 echo, 600 broken"},
 		{
 			"the member may have lost the answer itself", doubted,
-			[]moment{doubt, at(20, func(f *Facts, _ int64) { f.Tested[0].IsMoot = true })}, "0 echo",
+			[]moment{doubt, at(20, func(f *Facts, _ int64) { f.Tested[0].IsMoot = true })},
+			"0 echo",
 		},
 
 		{"one reset serves all reasons", owed, []moment{turn, at(20, answersEcho), at(40, answersHellos)}, "0 ask, 20 reset, 1020 done"},
@@ -97,36 +98,45 @@ func TestStep(t *testing.T) {
 		{"lost HELLOs are repeated", owed, []moment{turn, at(20, answersEcho), at(1040, answersHellos)}, "0 ask, 20 reset, 1020 again, 2020 done"},
 		{
 			"they are not repeated from an endpoint that has closed", owed,
-			[]moment{turn, at(20, answersEcho), at(500, func(f *Facts, _ int64) { f.Line.MayBeClosed = true })}, "0 ask, 20 reset, 1020 fail",
+			[]moment{turn, at(20, answersEcho), at(500, func(f *Facts, _ int64) { f.Line.MayBeClosed = true })},
+			"0 ask, 20 reset, 1020 fail",
 		},
 		{
 			"a second reset does not follow within a second, because the client would drop its ECHOs", owed,
-			[]moment{turn, at(20, answersEcho), at(40, answersHellos), {afterMs: 100, event: turn.event}}, "0 ask, 20 reset, 1020 done",
+			[]moment{turn, at(20, answersEcho), at(40, answersHellos), {afterMs: 100, event: turn.event}},
+			"0 ask, 20 reset, 1020 done",
 		},
 
 		{
-			"a stranded device follows the offer of its standby", withStandby, []moment{strand, at(40, answersHellos), at(60, isLoggedHere)},
+			"a stranded device follows the offer of its standby", withStandby,
+			[]moment{strand, at(40, answersHellos), at(60, isLoggedHere)},
 			"0 reset, 40 arrived, 41 pin, 341 pin, 641 pin, 941 record, 1000 done",
 		},
 		{
-			"it ignores the offer", withStandby, []moment{strand},
+			"it ignores the offer", withStandby,
+			[]moment{strand},
 			"0 reset, 1000 again, 1500 redirect, 2000 again, 3000 fail",
 		},
 		{
 			"the log does not have the failure, so nothing takes the device from a member that may live",
-			Facts{Line: usable, Where: Whereabouts{HasPath: true, HasOtherRoot: true, PushRoom: 8}}, []moment{strand, at(40, answersHellos)},
+			Facts{Line: usable, Where: Whereabouts{HasPath: true, HasOtherRoot: true, PushRoom: 8}},
+			[]moment{strand, at(40, answersHellos)},
 			"0 reset, 40 arrived, 1000 done",
 		},
 		{
 			"it follows a redirect through the other root, and must still drop its dead path", withOtherRoot,
-			[]moment{strand, at(80, answersHellos), at(100, isLoggedHere)}, "0 greet redirect, 80 arrived owe, 81 pin, 381 pin, 681 pin, 981 record",
+			[]moment{strand, at(80, answersHellos), at(100, isLoggedHere)},
+			"0 greet redirect, 80 arrived owe, 81 pin, 381 pin, 681 pin, 981 record",
 		},
 		{
-			"it would follow no further redirect", Facts{Where: Whereabouts{HasOtherRoot: true, IsLogged: true}}, []moment{strand},
+			"it would follow no further redirect",
+			Facts{Where: Whereabouts{HasOtherRoot: true, IsLogged: true}},
+			[]moment{strand},
 			"0 greet invite, 1000 invite, 1500 invite, 2500 invite",
 		},
 		{
-			"another member has taken it", withOtherRoot, []moment{strand, at(100, func(f *Facts, _ int64) { f.Where.Holder = OtherMember })},
+			"another member has taken it", withOtherRoot,
+			[]moment{strand, at(100, func(f *Facts, _ int64) { f.Where.Holder = OtherMember })},
 			"0 greet redirect, 1500 elsewhere",
 		},
 	} {

@@ -177,6 +177,9 @@ func (w *Worker) Become(from table.MemberID, f session.PeerFamily, roamed bool) 
 	sb.Until.Store(w.Now + StandbyFor) // first, or the maintenance loop could find it expired
 	sb.Used.Store(w.Now)
 	s.Standby.Store(sb)
+	if roamed {
+		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
+	}
 	isSilentHere := !s.RelaysHere(w.Now) && s.HeardSince(f.V6, w.Now-session.ProveFor) == nil
 	left := roamed || isSilentHere
 	if left && w.Now > s.Awaited[session.Index(f.V6)].Load() && !w.AttachedHere(s, f.V6) {

@@ -40,12 +40,12 @@ func runsOf(line ...string) (string, error) {
 
 func TestChoiceOfStories(t *testing.T) {
 	for line, want := range map[string]string{
-		"-stories all":                         "kill 1, crash 1 must fail, failover 1, failover 1 without failover must fail",
-		"-stories faults/ -seeds 3-4":          "kill 3, kill 4",
-		"-stories kill,open":                   "kill 1, crash 1 must fail",
-		"-stories open/crash.txt":              "crash 1",
+		"-stories all":                           "kill 1, crash 1 must fail, failover 1, failover 1 without failover must fail",
+		"-stories faults/ -seeds 3-4":            "kill 3, kill 4",
+		"-stories kill,open":                     "kill 1, crash 1 must fail",
+		"-stories open/crash.txt":                "crash 1",
 		"-stories failover -without peer_roamed": "failover 1 without peer_roamed",
-		"-stories failover -device pc":         "failover 1",
+		"-stories failover -device pc":           "failover 1",
 	} {
 		if got, err := runsOf(strings.Fields(line)...); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", line, got, err, want)
