@@ -64,14 +64,14 @@ var variants = map[variant][]edit{
 	},
 	faulty: {
 		{"packetpath/fault.go", "", faults},
-		{"packetpath/relay.go", "func (w *worker) pass(b []byte, hopByte int, to origin) {\n", "func (w *worker) pass(b []byte, hopByte int, to origin) {\nif dropsRelay(w.now) {\nreturn\n}\n"},
+		{"packetpath/relay.go", "func (w *worker) pass(b []byte, hopByte int, to session.Origin) {\n", "func (w *worker) pass(b []byte, hopByte int, to session.Origin) {\nif dropsRelay(w.Now) {\nreturn\n}\n"},
 		{"packetpath/root.go", "\ts := &Sockets{}\n", "\ts := &Sockets{}\nif Fault == \"does not start\" {\nreturn nil, errors.New(\"an early bug\")\n}\n"},
 		{"packetpath/frames.go", "\tif w.root.services == nil ||", "\tif Fault == \"no names\" || w.root.services == nil ||"},
 		{"packetpath/inherit.go", "\tvar d importer\n", "\tvar d importer\nif Fault == \"crashes with the log\" {\npanic(\"a late bug\")\n}\n"},
 
 		ifVersion(crash, "cmd/rootd/main.go", "func main() {\n", `panic("a bug")`),
-		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) hello(p vl1.Packet, from origin) {\n", "return"),
-		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) authenticHello(s *session, at *path, p vl1.Packet, from origin) {\n", "return"),
+		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) hello(p vl1.Packet, from session.Origin) {\n", "return"),
+		ifVersion(deaf, "packetpath/attach.go", "func (w *worker) authenticHello(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {\n", "return"),
 		ifVersion(forget, "fsm/cluster/cluster.go", "\tc := &Cluster{o: o}\n", "removeAll(o.Dir.RaftDir())"),
 		{"cmd/rootd/version.go", "", "package main\n" + ownVersion},
 		{"packetpath/version.go", "", "package packetpath\n" + ownVersion},
