@@ -47,6 +47,8 @@ type Repairer interface {
 	Offer(why recovery.Reason, s *session.Session, at *session.Path)
 	// Report has a device reset by the member that serves it.
 	Report(why recovery.Reason, device vl1.Address)
+	// PassOn has another member reset a device, if it has a session for it.
+	PassOn(to table.MemberID, why recovery.Reason, device vl1.Address)
 	// Remind has a device reset, or passed on, if it is owed a reset.
 	Remind(s *session.Session)
 }

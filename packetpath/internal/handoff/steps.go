@@ -191,7 +191,7 @@ func (c *Manager) cutOff(m *move) (over bool) {
 	if c.w.Around.IsWithdrawn {
 		return c.w.Now-m.began > takeBackFor
 	}
-	c.w.Repairer.Report(recovery.MemberBack, m.s.ID.Address)
+	c.w.Repairer.PassOn(m.target, recovery.MemberBack, m.s.ID.Address)
 	return true
 }
 

@@ -66,6 +66,11 @@ func (r *Repairs) Report(why recovery.Reason, device vl1.Address) {
 	r.add(recovery.Prompt, task{Event: recovery.Event{Reason: why}, device: device, job: oweReset})
 }
 
+// PassOn implements [core.Repairer].
+func (r *Repairs) PassOn(to table.MemberID, why recovery.Reason, device vl1.Address) {
+	r.sendSign(to, recovery.Sign{Device: device, Reason: why, IsPassedOn: true})
+}
+
 // Remind implements [core.Repairer].
 func (r *Repairs) Remind(s *session.Session) {
 	owed, _ := s.Recovery.Owed()

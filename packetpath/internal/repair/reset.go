@@ -3,7 +3,6 @@ package repair
 import (
 	"net/netip"
 
-	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/placement"
@@ -94,7 +93,7 @@ func (l *Loop) owedNow(d *device) recovery.Set {
 	switch {
 	case isElsewhere && !isPassedOn && !d.IsSearched():
 		s.Recovery.Settle(owed)
-		l.passOn(member, d.address, owed)
+		l.PassOn(member, owed.First(), d.address) // it may have compared its sessions with a failure before the device came
 		return 0
 	case l.mayHaveLeft(s):
 		// A reset revives the path on which it comes, and the client still knows the short round trip there. But this member cannot tell
@@ -102,11 +101,6 @@ func (l *Loop) owedNow(d *device) recovery.Set {
 		return owed & recovery.OfFailures &^ recovery.FormerMemberFailed.Set()
 	}
 	return owed
-}
-
-// passOn has another member reset a device. That member may have compared its sessions with a failure before the device came.
-func (l *Loop) passOn(to table.MemberID, device vl1.Address, owed recovery.Set) {
-	l.sendSign(to, recovery.Sign{Device: device, Reason: owed.First(), IsPassedOn: true})
 }
 
 // mayHaveLeft reports whether this member misses most others, and these may have taken a client.
@@ -188,7 +182,7 @@ func (l *Loop) giveUp(d *device, at *session.Path) {
 	owed, isPassedOn := s.Recovery.Owed()
 	owed &^= recovery.OfFailures
 	if member := l.MemberOf(d.address, !at.IsIPv6()); member != 0 && member != l.Member && owed != 0 && !isPassedOn {
-		l.passOn(member, d.address, owed)
+		l.PassOn(member, owed.First(), d.address)
 	}
 	if other := l.otherFamily(s, at); other != nil {
 		other.Missed.Store(max(other.Missed.Load(), session.DoubtAfter))
