@@ -88,7 +88,8 @@ func TestThePartnerOfAPeerThatRoamsIsResetAndIntroduced(t *testing.T) {
 			if !slices.Equal(external, want) {
 				l.Errorf("%d members: the partner's HELLOs report %v, want %v", members, external, want)
 			}
-			if external, _ = moved.reports(); len(external) == 0 || external[len(external)-1] != moved.addr {
+			external, _ = moved.reports()
+			if len(external) == 0 || external[len(external)-1] != moved.addr {
 				l.Errorf("%d members: the peer's HELLOs report %v", members, external)
 			}
 

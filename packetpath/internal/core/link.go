@@ -87,7 +87,7 @@ const (
 // Flags of [KindIntroduce].
 const (
 	IntroduceBack   = 1
-	IntroduceRoamed = 2
+	IntroduceRoamed = 2 // only members of feature level 7 and below set it
 )
 
 // Notify sends a message to another member. It may get lost.

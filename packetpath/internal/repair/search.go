@@ -358,8 +358,10 @@ func (l *Loop) pin(d *device, orders recovery.SearchOrders) {
 	s := d.s
 	var paths [2]*session.Path
 	for i := range paths {
-		if paths[i] = s.HeardSince(i == 1, d.StrandedMs()); paths[i] == nil && l.AttachedHere(s, i == 1) {
-			paths[i] = s.Freshest(i == 1, l.Now)
+		v6 := i == 1
+		paths[i] = s.HeardSince(v6, d.StrandedMs())
+		if paths[i] == nil && l.AttachedHere(s, v6) {
+			paths[i] = s.Freshest(v6, l.Now)
 		}
 	}
 	for i, at := range paths {
