@@ -28,6 +28,24 @@ func (l *lab) admitHub(hub, user *client) {
 	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceBridge | network.DeviceAuthorized, To: bridge}}})
 }
 
+// Members of feature level 6 read only the messages that have no reason.
+func TestAPeerAtAnotherMemberIsResetBelowFeatureLevel7(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		l.rescue(nil)
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "6"})
+		roamer, far := l.clientAt(0, 1, "192.0.2.7:40000").attach(), l.clientAt(1, 2, "192.0.2.8:40000").attach()
+		l.admitHub(roamer, far)
+		before := l.nodes[0].messagesFromMembers()
+
+		roamer.roam("198.51.100.7:40000")
+		far.reports()
+		time.Sleep(10 * time.Second)
+		if receipts := l.nodes[0].messagesFromMembers() - before; receipts > 0 || !slices.Equal(far.reasons(), []string{"hub_changed"}) {
+			t.Errorf("the peer was reset for %v, and its member has sent %d messages", far.reasons(), receipts)
+		}
+	})
+}
+
 // No member has seen the device and its peers talk to each other, as after a restart of all members.
 func TestPeersOfADeviceThatRoamsAreFoundInTheLog(t *testing.T) {
 	all := []string{"hub_changed"}

@@ -18,8 +18,12 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// tasksPerRound keeps a round short, so that its clock is right and its packets leave.
-const tasksPerRound = 1_000
+const (
+	// tasksPerRound keeps a round short, so that its clock is right and its packets leave.
+	tasksPerRound = 1_000
+	// signsLevel is the first feature level whose members read [core.KindSigns].
+	signsLevel = 7
+)
 
 // jobs are those of the pacer that pay for the tasks of each lane but the first.
 var jobs = [recovery.LaneCount]pace.Job{
@@ -85,7 +89,7 @@ func (l *Loop) Round() (nextMs int64, ok bool) {
 	l.resetNetworks()
 	isWaiting := l.takeTasks()
 	for _, m := range l.signsOut.Due(l.Now) {
-		l.Notify(m.To, core.KindSigns, m.Body)
+		l.sendSigns(m)
 	}
 	l.handoffs.End()
 	l.handoffs.Propose(l.steps)
@@ -95,6 +99,22 @@ func (l *Loop) Round() (nextMs int64, ok bool) {
 		return (l.Now/recovery.TimerTick + 1) * recovery.TimerTick, true
 	}
 	return l.timer.Next()
+}
+
+// sendSigns sends a message of the outbox. Older members need a message for each sign, without its reason, and confirm none.
+func (l *Loop) sendSigns(m recovery.Message) {
+	if l.View.State().Feature() >= signsLevel {
+		l.Notify(m.To, core.KindSigns, m.Body)
+		return
+	}
+	for sign := range recovery.Signs(m.Body) {
+		kind := core.KindRetest
+		if sign.Reason == recovery.PathBroken {
+			kind = core.KindKnock
+		}
+		l.NotifyAbout(m.To, kind, session.PeerFamily{Peer: sign.Device, V6: sign.IsIPv6})
+	}
+	l.signsOut.Confirm(m.To, recovery.Receipt(m.Body))
 }
 
 func (l *Loop) ring(alarms []recovery.Alarm) {
