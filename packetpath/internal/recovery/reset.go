@@ -10,6 +10,8 @@ const (
 	// provedLately is the time for which an answer shows that the member receives on a path.
 	provedLately = timing.Jitter
 	helloTries   = 2 // see [AskForHello]
+	// failedPause is the time between two resets after several in a row have failed. A firewall may pass ECHOs and drop all HELLOs.
+	failedPause = timing.Minute
 )
 
 // Line is what is known of the path on which a device is reset.
@@ -62,11 +64,16 @@ type reset struct {
 
 	helloDueMs int64 // when a device that has lost its other root should have sent a keepalive; 0: it has lost none
 	hellosLeft int
+
+	failures int   // resets in a row whose HELLOs got no answer
+	failedMs int64 // the last of them
 }
 
-// begin begins the reset that a device is owed, unless one runs.
+// begin begins the reset that a device is owed, unless one runs. Each visit of its session asks again.
 func (r *reset) begin(f *Facts, now int64) {
-	if r.phase == idle && f.Owed != 0 {
+	hasNewReason := f.Owed&^r.serves != 0
+	pauses := r.failures >= tries && now < r.failedMs+failedPause && !hasNewReason
+	if r.phase == idle && f.Owed != 0 && !pauses {
 		r.isOffer, r.reason = false, f.Owed.First()
 		r.enter(asking, now)
 	}
@@ -98,6 +105,9 @@ func (r *reset) advance(f *Facts, o *Orders, now int64) (order ResetOrder) {
 	} else if r.helloDueMs != 0 {
 		o.lookAt(r.helloDueMs)
 	}
+	if keptUntil := r.failedMs + 2*failedPause; r.failures > 0 && now < keptUntil {
+		o.lookAt(keptUntil)
+	}
 	return order
 }
 
@@ -128,12 +138,15 @@ func (r *reset) send(line *Line, now int64) ResetOrder {
 	case now < r.dueMs:
 		return 0
 	case line.HasAnswered:
-		r.phase = idle
+		r.phase, r.failures = idle, 0
 		return Finish
 	case r.sent < tries && line.IsUsable && !line.MayBeClosed:
 		return r.retry(Send, SendAgain, now)
 	}
 	r.phase = idle
+	if r.sent == tries && !r.isOffer {
+		r.failures, r.failedMs = r.failures+1, now
+	}
 	return Fail
 }
 

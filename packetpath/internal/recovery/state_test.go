@@ -146,6 +146,18 @@ func TestStep(t *testing.T) {
 	}
 }
 
+func TestResetsWithoutAnAnswerBecomeRare(t *testing.T) {
+	var visits []moment
+	for ms := int64(0); ms < 3*timing.Minute; ms += timing.Tick {
+		visits = append(visits, moment{afterMs: ms, event: Event{Kind: ResetTurn}, change: answersEcho})
+	}
+	log := play(Facts{Line: Line{IsUsable: true}, Owed: PeerRoamed.Set()}, 3*timing.Minute, visits...)
+	resets := slices.DeleteFunc(log, func(line string) bool { return !strings.HasSuffix(line, " reset") })
+	if got, want := strings.Join(resets, ", "), "0 reset, 5000 reset, 10000 reset, 75000 reset, 140000 reset"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestASearchEnds(t *testing.T) {
 	facts := Facts{Where: Whereabouts{HasOtherRoot: true, IsLogged: true, PushRoom: 8}}
 	log := play(facts, 2*SearchFor, moment{event: Event{Kind: Stranded}})
