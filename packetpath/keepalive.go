@@ -22,7 +22,11 @@ func (w *worker) handleKeepalive(s *session.Session, at *session.Path, root vl1.
 		return hasPlanet && len(world.Roots) > 1
 	}
 	v6 := !at.Addr.Addr().Is4()
+	wasSlow := s.Recovery.IsSlow()
 	s.Recovery.NoteKeepalive(v6, w.Now)
+	if s.Recovery.IsSlow() != wasSlow {
+		s.Stood.Set(0) // the next message to its standby is due, because the pause depends on the mode
+	}
 	if !at.Confirmed.Load() || s.IsProbe() {
 		return false
 	}

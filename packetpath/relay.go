@@ -381,8 +381,8 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f session.PeerFami
 		w.handoffs.ProbeForMember(from, f)
 	case core.KindProbeReady:
 		w.handoffs.ReadyAtMember(from, f)
-	case core.KindStandby, core.KindStandbyAgain:
-		w.standbys.Become(from, f, kind == core.KindStandbyAgain)
+	case core.KindStandby, core.KindStandbyAgain, core.KindStandbyLongPause:
+		w.standbys.Become(from, f, kind)
 	case core.KindStandbyReady, core.KindStandbyEnded:
 		w.standbys.Note(from, f.Peer, kind == core.KindStandbyReady)
 

@@ -14,7 +14,9 @@ import (
 )
 
 // behindNAT admits packets to the address only from endpoints that it sent to in the last 30 s.
-func (l *lab) behindNAT(a netip.AddrPort) {
+func (l *lab) behindNAT(a netip.AddrPort) { l.behindNATFor(a, 30*time.Second) }
+
+func (l *lab) behindNATFor(a netip.AddrPort, staysOpen time.Duration) {
 	var mu sync.Mutex // guards open
 	open := map[netip.AddrPort]time.Time{}
 	l.Net.SetFate(func(from, to netip.AddrPort, _ []byte) udptest.Fate {
@@ -23,7 +25,7 @@ func (l *lab) behindNAT(a netip.AddrPort) {
 		if from == a {
 			open[to] = time.Now()
 		}
-		return udptest.Fate{Drop: to == a && time.Since(open[from]) > 30*time.Second}
+		return udptest.Fate{Drop: to == a && time.Since(open[from]) > staysOpen}
 	})
 }
 

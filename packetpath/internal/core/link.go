@@ -29,6 +29,7 @@ type LinkSender interface {
 //	arrived    peer 5 | family: the peer that you sent is here
 //	kept       peer 5 | family: your peer keeps a path to this member; release it if it keeps none to you
 //	standby    peer 5 | family: you are the standby of my peer; the answer is ready if the NAT is not open
+//	long pause peer 5 | family: like standby, but the peer is in low-bandwidth mode; from feature level 8 on
 //	follow     peer 5 | family: this member has this family of the peer; check whether the other one should follow
 //	main       peer 5 | endpoint where the member that sent the peer used to reach it | ms since its regular HELLO 4, from feature level 6 on
 //	standby ready, standby ended
@@ -82,6 +83,8 @@ const (
 	KindSample         byte = 30
 
 	// Feature level 7 also sends 31, which asks a standby to end. It may go on.
+
+	KindStandbyLongPause byte = 32
 )
 
 // Flags of [KindIntroduce].

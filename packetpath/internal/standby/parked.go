@@ -33,7 +33,11 @@ type parkedStandby struct {
 	echoed, heard atomic.Uint32 // low bits of the ms
 
 	suite vl1.Suite
+	marks session.Mark // those of parkedMarks that its session had
 }
+
+// parkedMarks are the marks that a parked standby keeps.
+const parkedMarks = session.MarkLongPause | session.MarkClosesEarly
 
 // msSince returns the time since one of the times of a parked standby. The goroutine that stored it may have read the clock later.
 func msSince(lowBits *atomic.Uint32, now int64) int64 {
@@ -88,7 +92,7 @@ func (w *Worker) staysParked(peer vl1.Address, at session.Origin) bool {
 func (w *Worker) park(s *session.Session, at *session.Path) {
 	p := &parkedStandby{
 		peer: s.ID.Address, keyStart: [8]byte(s.ID.Key[:]), key: s.Key, at: at.Origin, partners: s.Partners.Load(),
-		suite: w.SuiteFor(s),
+		suite: w.SuiteFor(s), marks: s.Marks.Of(parkedMarks),
 	}
 	p.echoed.Store(uint32(at.Echoed.Load()))
 	p.heard.Store(uint32(at.Heard.Load()))
@@ -140,6 +144,7 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 
 	s := &session.Session{ID: vl1.Identity{Address: p.peer, Key: rec.Key}, Key: p.key}
 	s.TakeVersion(&rec)
+	s.Marks.Set(p.marks, true)
 	s.Heard.Store(at.Heard.Load())
 	s.Partners.Store(p.partners)
 	s.Standby.Store(sb)
@@ -148,7 +153,7 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 
 // keepParkedOpen is the visit of a parked standby. It keeps the NAT of the peer open, and leaves all else to the visit of its session.
 func (w *Worker) keepParkedOpen(p *parkedStandby) {
-	isCold := min(msSince(&p.heard, w.Now), msSince(&p.echoed, w.Now)) >= w.WarmPause()
+	isCold := min(msSince(&p.heard, w.Now), msSince(&p.echoed, w.Now)) >= w.pause(p.marks&session.MarkLongPause != 0)
 	// A member that is behind may have lost the answer itself, and must not get more work from that.
 	hasMissedEcho := p.echoID.Load() != 0 && !w.IsBehind()
 	if hasMissedEcho || w.memberOfParked(p) == w.Member || (isCold && !w.staysParked(p.peer, p.at)) {

@@ -98,7 +98,7 @@ func (w *Worker) Ask(s *session.Session) {
 	switch {
 	case to == 0: // it needs none
 	case w.mayAskStandby(state):
-		w.sendToStandby(to, s, at, core.KindStandby)
+		w.sendToStandby(to, s, at, requestFor(s, state, w.Now))
 	default:
 		s.Stood.Set(0)
 	}
@@ -161,8 +161,9 @@ func (w *Worker) Choose(s *session.Session, at *session.Path) table.MemberID {
 	return w.Rules.Of(state).Successor(&rec, !v6, v6, w.Member)
 }
 
-// Become makes this member the standby of a peer of another one. If the peer has roamed, its NAT must be opened again.
-func (w *Worker) Become(from table.MemberID, f session.PeerFamily, roamed bool) {
+// Become makes this member the standby of a peer of another one, after a message of a kind. If the peer has roamed, its NAT must be opened
+// again.
+func (w *Worker) Become(from table.MemberID, f session.PeerFamily, kind byte) {
 	if w.KeepWarm == 0 {
 		return
 	}
@@ -177,8 +178,11 @@ func (w *Worker) Become(from table.MemberID, f session.PeerFamily, roamed bool) 
 	sb.Until.Store(w.Now + StandbyFor) // first, or the maintenance loop could find it expired
 	sb.Used.Store(w.Now)
 	s.Standby.Store(sb)
+	roamed := kind == core.KindStandbyAgain
 	if roamed {
 		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
+	} else {
+		s.Marks.Set(session.MarkLongPause, kind == core.KindStandbyLongPause && mayPauseLong(s, w.Now))
 	}
 	isSilentHere := !s.RelaysHere(w.Now) && s.HeardSince(f.V6, w.Now-session.ProveFor) == nil
 	left := roamed || isSilentHere
@@ -330,11 +334,11 @@ func (w *Worker) KeepOpen(s *session.Session) {
 	case at.Missed.Load() >= standbyMaxMissed:
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
-		s.NoteInvited(w.Now)
+		w.shortenPause(s)
 		if isOnline {
 			w.askToOpen(s, sb)
 		}
-	case w.Cold(s, at):
+	case w.needsEcho(s, at):
 		at.Missed.Add(1)
 		w.Inc(stats.KeepWarmSent)
 		w.EchoAsRelayed(s, at)

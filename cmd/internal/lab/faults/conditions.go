@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/lab/internet"
 	"github.com/rootd/rootd/cmd/internal/lab/judge"
 )
 
@@ -166,7 +167,16 @@ func (o *outage) followsTwoDeaths() bool {
 	return own != nil && o.last(sameMoment, func(e *event) bool { return e.isFailure() && e.member() != own.member() }) != nil
 }
 
-func (o *outage) followsArrival() bool {
+func (o *outage) followsArrival() bool { return o.hasNewStandby(standbyWithin) }
+
+// followsLongPause allows for two keepalives, which show the mode of the client, and for one pause.
+func (o *outage) followsLongPause() bool {
+	const triedWithin = 2 * time.Minute
+	return o.device.LowBandwidth && o.device.NAT == internet.Forgetful && o.hasNewStandby(triedWithin)
+}
+
+// hasNewStandby reports whether a device has got another standby within a time before its member has failed, without a second cluster.
+func (o *outage) hasNewStandby(within time.Duration) bool {
 	own := o.failureWithoutSecondCluster()
 	if own == nil {
 		return false
@@ -174,7 +184,7 @@ func (o *outage) followsArrival() bool {
 	hasMovedIt := func(e *event) bool {
 		return e != own && (slices.Contains(e.users, o.device) || (e.is("restart") && e.hits(&o.device.Machine)))
 	}
-	return o.last(standbyWithin, hasMovedIt) != nil || o.hasEnded(standbyWithin, func(e *event) bool { return e.is("kill", "stop") })
+	return o.last(within, hasMovedIt) != nil || o.hasEnded(within, func(e *event) bool { return e.is("kill", "stop") })
 }
 
 func (o *outage) followsLossOfStandby() bool {
