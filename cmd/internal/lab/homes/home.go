@@ -238,7 +238,8 @@ func (h *Home) scheduleTick(ms int64) {
 
 // keepTicking schedules a tick if the client needs one before the next. A client that has not had its first tick is still starting.
 func (h *Home) keepTicking() {
-	if next := h.client.Next(); next != 0 && (h.tickAt == 0 || next < h.tickAt) {
+	next := min(h.client.Next(), h.homes.env.Now+horizon/2) // in low-bandwidth mode, it lies beyond the horizon
+	if next != 0 && (h.tickAt == 0 || next < h.tickAt) {
 		h.scheduleTick(next)
 	}
 }
