@@ -2,6 +2,7 @@ package packetpath_test
 
 import (
 	"net/netip"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // hellosOfAReset are one for each address family, and one with the true address.
@@ -151,6 +153,53 @@ func TestClientsWithoutAPulseAreResetWhenAnotherMemberCloses(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFencedMembersAndOtherPeersHaveNoResets(t *testing.T) {
+	for _, tc := range []struct {
+		name              string
+		isFenced, isProbe bool
+		want              int
+	}{
+		{name: "a client", want: 1},
+		{name: "its member is fenced", isFenced: true},
+		{name: "a monitor, which names no planet", isProbe: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inSteeredLab(t, func(l *steeredLab) {
+				c := &probedClient{client: l.clientAt(0, 1, "192.0.2.7:40000")}
+				c.hello(func(h *vl1.Hello) { h.HasPlanet = !tc.isProbe })
+				c.live(time.Second)
+				l.nodes[0].Root.Fence(tc.isFenced)
+				c.near = l.nodes[0].V4 // whose ECHOs it counts
+
+				l.nodes[1].logAsClosed(false)
+				c.live(10 * time.Second)
+				if resets := l.count(packetpath.PathResets); resets != tc.want || (tc.want == 0 && c.echoes > 0) {
+					t.Errorf("%d resets and %d ECHOs, want %d resets", resets, c.echoes, tc.want)
+				}
+			})
+		})
+	}
+}
+
+// The client may have tested its paths before the second failure.
+func TestAFailureDuringAResetCausesAnother(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		var living sync.WaitGroup
+		defer living.Wait()
+		living.Go(func() { c.live(10 * time.Second) })
+
+		l.nodes[1].logAsClosed(false)
+		time.Sleep(700 * time.Millisecond)
+		first := l.count(packetpath.PathResets)
+		l.lose(2)
+		time.Sleep(5 * time.Second)
+		if all := l.count(packetpath.PathResets); first != 1 || all != 2 {
+			t.Errorf("%d resets before the second failure, and %d in all; want 1 and 2", first, all)
+		}
+	})
 }
 
 // A member that takes a client because of a HELLO does not know where that client relays. Only the next pulse shows it.
