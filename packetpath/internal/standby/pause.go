@@ -41,8 +41,9 @@ func (w *Worker) needsEcho(s *session.Session, at *session.Path) bool {
 }
 
 // shortenPause follows the loss of a path. If the usual pause was too long, too, the next ECHO of the client shows that.
-func (w *Worker) shortenPause(s *session.Session) {
-	if s.Marks.Has(session.MarkLongPause) {
+func (w *Worker) shortenPause(s *session.Session, lost *session.Path) {
+	pause := lost.Earlier.Load() - lost.Heard.Load() // the mark may have ended during it
+	if pause > w.KeepWarm.Milliseconds() {
 		s.Marks.Set(session.MarkLongPause, false)
 		s.Marks.Set(session.MarkClosesEarly, true)
 	} else {

@@ -334,7 +334,7 @@ func (w *Worker) KeepOpen(s *session.Session) {
 	case at.Missed.Load() >= standbyMaxMissed:
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
-		w.shortenPause(s)
+		w.shortenPause(s, at)
 		if isOnline {
 			w.askToOpen(s, sb)
 		}
