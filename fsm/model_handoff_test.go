@@ -28,7 +28,22 @@ func pushesToTakeBack(r *table.Record, priority int) int {
 	return min((max(1, priority)+3)/2, 7)
 }
 
-// handoff applies one step, straight from docs/internals/log-format.md. The model's cluster stays below feature level 6.
+// handoff applies one step by these rules, which are part of the log's format. The model's cluster stays below feature level 6.
+//
+// Clients accept 8 pushes in a row, which ends after 35 s without one. Before 1.2.6 these are 5 pushes and 65 s, and the priority of a
+// path stays 1. A step that does not fit the peer's record is refused.
+//
+//   - Begin needs a peer that is attached to the member in its current epoch, and has no handoff younger than 30 s. The target must be up,
+//     not suspect, not draining, and in the peer's planet. After n failures in a row, 60 * 2^(n-1) s must have passed since the last push,
+//     five times that for the target that failed, and at most 6 h. With both families attached, the priority must be below 14, unless
+//     the member drains. The row must be new, or follow a handoff of the other family and have room for this push and for taking it back.
+//   - The change that attaches the peer to the target ends the handoff. The priority rises by 2, a move is counted, and failures are
+//     forgotten. One move is forgotten every 20 minutes.
+//   - Failed ends the handoff, and counts the pushes that take the peer back. It is also accepted once after the target took the peer
+//     and died. Cancelled ends it, and takes its push off the count.
+//   - Level needs a path of the other family with a higher priority, and room in the row for half of the difference.
+//   - Rescued needs an attached peer without a handoff under way. It counts six pushes, and the path gets priority 9.
+//   - When the priority of a path exceeds that of the other family's, the other one becomes 1, because the client forgets that path.
 func (m *model) handoff(c fsm.Handoff, now uint32) {
 	r, ok := m.peers[c.Address]
 	if !ok {

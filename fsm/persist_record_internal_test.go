@@ -44,7 +44,7 @@ func TestOneFormOfARecord(t *testing.T) {
 	})
 }
 
-// The hash is part of the format. These figures were computed from docs/log-format.md by another program.
+// The hash is part of the format. These figures were computed from its description in hash.go by another program.
 func TestRecordHash(t *testing.T) {
 	r := table.Record{
 		Address: 0x1234567890, V4: netip.MustParseAddrPort("192.0.2.1:5"), V4Member: 3, V4Epoch: 4,

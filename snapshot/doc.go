@@ -14,7 +14,15 @@
 //	signature            of the entries before it and of the file's name, by the root; optional, see Archive.Signature
 //	SHA256SUMS           SHA-256 of every entry before it, as sha256sum writes and checks it
 //
-// Every header is mode 0600, owner 0, without names, and has one time: that of the archive. docs/snapshot-format.md has the rest.
+// Every header is mode 0600, owner 0, without names, and has one time: that of the archive. Padding is zero, and two blocks of zeros end
+// the file.
+//
+// secrets.age holds a JSON object with the fields identity, authority and planet_key. Its field archive ties it to this archive: it is the
+// SHA-256 of the lines of SHA256SUMS before that of secrets.age.
+//
+// The entry signature has two lines: the root's signature in hexadecimal, and the name of the file. The signed text has three lines, the
+// last without an end: "rootd archive 1", the SHA-256 of the lines of SHA256SUMS before that of signature, and the name. From state format
+// 7 on, an archive whose secrets have the identity must be signed.
 //
 // # Invariants
 //

@@ -9,8 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A record of the journal holds the entries of one append (docs/log-format.md). It fills whole blocks, so a write that a power cut
-// interrupts cannot damage an earlier record.
+// A record of the journal holds the entries of one append. It fills whole blocks, so a write that a power cut
+// interrupts cannot damage an earlier record. Numbers are big-endian.
+//
+//	size
+//	4    CRC-32C of the rest, without the padding
+//	8    round: see [journal]
+//	4    length of the entries
+//	n    each entry: index (8), term (8), time of the append in ns (8), Raft's type (1), lengths of data and extensions (4 each), data,
+//	     extensions
+//	..   zeros up to a multiple of blockSize
 const (
 	blockSize      = 4096
 	recordHeadSize = 4 + 8 + 4             // checksum, round, length of the entries

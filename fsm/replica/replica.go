@@ -23,7 +23,7 @@
 //	raft.db          the log, with Raft's term and vote (bbolt)
 //	raft.journal     the last entries of the log, until they are moved into raft.db (journal.go)
 //	highwater        how far the log, the term and the vote have come
-//	snapshots/<id>/  the last two snapshots: meta.json and state.bin (docs/log-format.md)
+//	snapshots/<id>/  the last two snapshots: meta.json and state.bin (fsm/persist.go)
 package replica
 
 import (

@@ -133,8 +133,7 @@ func deriveKeys(secret, offer, answer []byte) (there, back cipher.AEAD, err erro
 	return there, back, err
 }
 
-// newAEAD returns AES-256-GCM. With AES instructions it takes two thirds of the time of ChaCha20-Poly1305
-// (docs/link.md).
+// newAEAD returns AES-256-GCM. With AES instructions it takes two thirds of the time of ChaCha20-Poly1305.
 func newAEAD(key []byte) (cipher.AEAD, error) {
 	block, err := aes.NewCipher(key)
 	if err != nil {

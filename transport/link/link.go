@@ -22,7 +22,7 @@
 // safe for concurrent use. New starts no goroutines; Run does, and ends them.
 //
 // Terms: a session is a pair of keys, one for each direction. A path is a UDP endpoint of a member, the route is the path
-// in use. A stream is a TCP connection. wire.go and docs/link.md describe the formats.
+// in use. A stream is a TCP connection. wire.go and keys.go describe the formats.
 package link
 
 import (

@@ -13,7 +13,7 @@ import (
 )
 
 // head is the file in which a history describes itself. It has a fixed name, so a reader finds out how far the history reaches even if
-// the store lists only a part of it. docs/internals/snapshot-format.md has its format.
+// the store lists only a part of it. It is JSON, and encrypted like a [piece].
 type head struct {
 	Epoch     string    `json:"epoch"`
 	Machine   string    `json:"machine"`

@@ -22,7 +22,12 @@ import (
 	"github.com/rootd/rootd/snapshot/agent"
 )
 
-// piece is a file with all changes after one index of the log, up to another. docs/internals/snapshot-format.md has its format.
+// piece is a file with all changes after one index of the log, up to another. Pieces are in the folder .changes of a store, and may
+// overlap. Each is named CLUSTER-TIME-eEPOCH-iFROM-TO-MARK.changes, with -hHISTORY after the epoch if its history began with a rollback
+// or a clone.
+//
+// The file has pieceMagic, a nonce of 12 bytes, and a series of [fsm.Delta], encrypted with AES-256-GCM under [records.Key]. Its name is
+// the additional data. A reader applies a delta only to the state with its first mark, and checks the second, so it notices a gap.
 type piece struct {
 	cluster  string // the first 8 digits of its ID
 	epoch    string

@@ -13,7 +13,9 @@ import (
 	"github.com/rootd/rootd/transport/udp"
 )
 
-// What work costs on one core, kernel included. docs/internals/replay.md derives these from the benchmarks.
+// What work costs on one core, kernel included. The figures follow from the benchmarks of bin/bench packets. A datagram is half of an ECHO
+// and its answer. A configuration is what a device in a network costs more in a minute, less its datagrams. A session is what the restart of
+// a member costs for each device, less its keepalives. All other work is free: the log, snapshots and TCP.
 const (
 	Datagram      = 3500 * time.Nanosecond // received or sent
 	Configuration = 130 * time.Microsecond // of a device, with the subscriptions that it renews as often
