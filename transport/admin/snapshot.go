@@ -55,7 +55,7 @@ type snapshotRequest struct {
 
 var (
 	snapshot = stream("GET /v1/snapshot", "take snapshot",
-		"The whole state; with stale, as this server has it; refused if its [format](internals/snapshot-format.md#state) is above max_format",
+		"The whole state; with stale, as this server has it; refused if its [format](internals/backup-and-restore.md#the-format) is above max_format",
 		"a line `SnapshotHead`, then the state",
 		func(s *Server, from Snapshots, q *snapshotRequest, w http.ResponseWriter, r *http.Request) error {
 			out := &deadlineWriter{w: w, rc: http.NewResponseController(w)}

@@ -13,7 +13,19 @@ func TestFormerPagesLeadToPages(t *testing.T) {
 			t.Errorf("%s: %v", former, err)
 		}
 	}
-	if got := Current("ports.md"); got != "ports.md" {
-		t.Errorf("the page ports.md leads to %s", got)
+}
+
+func TestCurrent(t *testing.T) {
+	for file, want := range map[string]string{
+		"ports.md":              "ports.md",
+		"upstream.md":           "upstream.md",
+		"internals/steering.md": "internals/steering.md",
+		"internals/upstream.md": "internals/protocol.md",
+		"internals/pacing.md":   "internals/reachability.md",
+		"pacing.md":             "internals/reachability.md",
+	} {
+		if got := Current(file); got != want {
+			t.Errorf("%s leads to %s, want %s", file, got, want)
+		}
 	}
 }

@@ -39,7 +39,7 @@ var (
 	PolicyOutdated = declare(Kind{
 		Code: "policy-outdated", Severity: Warning, Title: "A stored policy may allow more than it says",
 		Fix:  "Correct the line, and save the policy again with rootctl network policy set.",
-		Page: "internals/earlier-builds.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
+		Page: "internals/rolling-upgrades.md#policies-from-feature-level-5", Fields: StatusNotices | MembersNotices,
 		more: "more outdated lines of policies: %s; rootctl network show NETWORK lists them",
 	})
 	IdentityCloned = declare(Kind{
@@ -79,7 +79,7 @@ var (
 	GatewayOutdated = declare(Kind{
 		Code: "gateway-outdated", Severity: Info, Title: "A gateway lacks a part of the setup",
 		Fix:  "Run the install command of a new gateway invitation on it.",
-		Page: "internals/gateway-routes.md#older-gateways", Fields: StatusNotices | MembersNotices,
+		Page: "internals/controller.md#older-gateways", Fields: StatusNotices | MembersNotices,
 		more: "more gateways that lack a part of the setup: %s; rootctl network show NETWORK -o json lists them",
 	})
 	ServiceTargetDown = declare(Kind{

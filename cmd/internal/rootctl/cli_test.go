@@ -155,7 +155,9 @@ func TestManual(t *testing.T) {
 			t.Errorf("help %s.md: exit code %d\n%.300s%s", p.name, code, out, errs)
 		}
 	}
-	for former, name := range map[string]string{"members": "servers", "relays": "ports", "why": "troubleshooting", "link": "transport"} {
+	for former, name := range map[string]string{
+		"members": "servers", "relays": "ports", "why": "troubleshooting", "link": "raft", "pacing": "reachability", "upstream-internals": "protocol",
+	} {
 		_, want, _ := call(t, "help", name+".md")
 		if code, got, errs := call(t, "help", former+".md"); code != exitOK || got != want {
 			t.Errorf("help %s.md does not print the page %s: exit code %d, %s", former, name, code, errs)

@@ -32,7 +32,6 @@ type page struct {
 // internalNames renames the pages on internals whose files have the name of a page for operators.
 var internalNames = map[string]string{
 	"steering": "steering-internals",
-	"upstream": "upstream-internals",
 }
 
 // pages returns the pages for operators, and then those on internals.

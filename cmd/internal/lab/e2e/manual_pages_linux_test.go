@@ -110,7 +110,7 @@ var scenarios = map[string]scenario{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},
 		}},
-		{"docs/internals/changes.md", []step{{at: "make long NAME=histories", not: minutes}, {at: "make long NAME=histories", not: minutes}}},
+		{"docs/internals/controller.md", []step{{at: "make long NAME=histories", not: minutes}, {at: "make long NAME=histories", not: minutes}}},
 		{"docs/internals/testing.md", []step{
 			{at: "bin/rootd", before: "systemctl stop rootd"},
 			{at: "bin/rootswarm", before: "until [ -e /tmp/root/planet ]; do sleep 0.1; done", replace: []string{"-clients 100", "-clients 10", "60s", "1s", "-max-loss 0.001 -max-p99 20ms", ""}},
@@ -251,7 +251,7 @@ var scenarios = map[string]scenario{
 			{at: "age-keygen", keep: `age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p=age1\w+`},
 			{at: "sudo rootctl backup diff", before: "rootctl backup save /backup/monday.rootd --no-secrets"},
 		}},
-		{"docs/internals/snapshot-format.md", []step{ // the archive from the store is sealed whole
+		{"docs/internals/backup-and-restore.md#the-format", []step{ // the archive from the store is sealed whole
 			{at: "tar xf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
 			{at: "tar xOf", replace: []string{"alice.rootd", "/backup/alice.rootd"}},
 		}},

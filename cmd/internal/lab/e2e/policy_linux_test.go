@@ -54,7 +54,7 @@ type policyClient struct {
 	tap     *frameTap
 }
 
-// The times in which a change of rights must take effect: see docs/internals/policy-rules.md. They need an idle machine.
+// The times in which a change of rights must take effect: see docs/internals/controller.md. They need an idle machine.
 const (
 	rightsHoldWithin           = 3 * time.Second
 	rightsWithRoutesHoldWithin = 15 * time.Second // a client reads no packets while it removes routes

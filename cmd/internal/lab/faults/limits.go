@@ -77,13 +77,13 @@ func Limits() []Limit {
 		{
 			Name: "nat-closes-in-long-pause",
 			Situation: "a device in low-bandwidth mode has a NAT that closes within 50 s, and its member dies just when the standby " +
-				"[finds that out](pacing.md#standbys), without a second cluster",
+				"[finds that out](#standbys), without a second cluster",
 			Effect:  "the device has no standby for up to 30 s. If its NAT admits no other member, it finds one by itself, after minutes",
 			applies: (*outage).followsLongPause, measure: (*outage).untilNextHello,
 		},
 		{
 			Name:      "standby-lost-its-path",
-			Situation: "a gateway's member dies before the standby has [regained a lost path](gateway-routes.md#choice-of-a-gateway), without a second cluster",
+			Situation: "a gateway's member dies before the standby has [regained a lost path](controller.md#gateways), without a second cluster",
 			Effect:    "the gateway is out for minutes if its NAT admits no other member",
 			applies:   (*outage).followsLossOfStandby, measure: (*outage).untilNextHello,
 		},

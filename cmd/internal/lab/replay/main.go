@@ -1,5 +1,5 @@
 // Command replay runs whole members and devices through a story or the faults of a seed, in virtual time, so that the run repeats exactly.
-// docs/internals/replay.md describes it.
+// docs/internals/testing.md describes it.
 package main
 
 import (

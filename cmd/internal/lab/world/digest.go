@@ -16,7 +16,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/replay/overlay"
 )
 
-// What makes a world repeat under make replay, besides the runtime of package overlay. See docs/internals/replay.md.
+// What makes a world repeat under make replay, besides the runtime of package overlay. See docs/internals/testing.md.
 
 var (
 	worldDir     = flag.String("world.dir", "/dev/shm", "directory in memory for the files of members")

@@ -11,7 +11,7 @@ import (
 )
 
 // TestScale runs six and six members and a crowd through the events of a scenario, and prints a row for each. It fails if devices are out
-// for too long, or a member that works is declared down. docs/internals/crowd.md describes it.
+// for too long, or a member that works is declared down. docs/internals/measurements.md has the results.
 func TestScale(t *testing.T) {
 	s := replayedScenario(t)
 	r := &scaleRun{scenario: s, out: os.Stdout, started: map[*host]time.Time{}}

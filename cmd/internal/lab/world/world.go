@@ -1,7 +1,7 @@
 // Package world simulates whole members and their devices in one process, on networks in memory and in virtual time.
 //
 // Virtual time needs package testing, so the simulator runs only within the tests of this package. The command replay builds them with a
-// runtime in which a seed repeats exactly. docs/internals/replay.md describes that.
+// runtime in which a seed repeats exactly. docs/internals/testing.md describes that.
 package world
 
 import (

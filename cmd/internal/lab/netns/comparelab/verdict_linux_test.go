@@ -64,17 +64,28 @@ func TestWhatFailsTheRun(t *testing.T) {
 	}
 }
 
-func TestManualHasTheSituations(t *testing.T) {
-	page, err := docs.Pages.ReadFile("internals/differences.md")
+// manualFrom returns a page of the manual from a heading to its end.
+func manualFrom(t *testing.T, file, heading string) string {
+	t.Helper()
+	page, err := docs.Pages.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	differences, results, _ := strings.Cut(string(page), "\n## Results\n")
+	_, rest, found := strings.Cut(string(page), "\n## "+heading+"\n")
+	if !found {
+		t.Fatalf("%s has no heading %q", file, heading)
+	}
+	return rest
+}
+
+func TestManualHasTheSituations(t *testing.T) {
+	differences := manualFrom(t, "internals/protocol.md", "Differences from ZeroTier")
+	results := manualFrom(t, "internals/measurements.md", "Beside zerotier-one")
 	isKnown := map[string]bool{}
 	for _, s := range situations() {
 		isKnown[s.name] = true
 		if !strings.Contains(results, "| `"+s.name+"`") {
-			t.Errorf("the results lack %s: run make long NAME=compare, and copy its table", s.name)
+			t.Errorf("the results lack %s: run make long NAME=compare, and copy its main figure", s.name)
 		}
 	}
 	// The last cell of a difference names its situations, or says why it has none.

@@ -20,7 +20,7 @@ func planOf(text string) (*Plan, error) {
 
 func TestManualHasTheStatements(t *testing.T) {
 	check := func(source string, rows [][]string) {
-		testenv.CheckTable(t, "internals/stories.md", "cmd/internal/lab/"+source, rows)
+		testenv.CheckTable(t, "internals/testing.md", "cmd/internal/lab/"+source, rows)
 	}
 	code := func(text string) string {
 		if text == "" {
