@@ -22,24 +22,40 @@ const (
 type loadMeter struct {
 	lookedMs          int64 // 0: the last tick has not looked
 	dropped, received uint64
-	wasFilled         bool // datagrams were waiting
-	stalledMs         int64
+	backlog           backlog
+}
+
+// backlog finds out how long datagrams wait in the sockets. A slow member needs seconds for a small part of a large buffer.
+type backlog struct {
+	sinceMs int64  // when some datagrams were waiting
+	readBy  uint64 // the number of received datagrams at which those are read, at the earliest
+}
+
+// waitedMs returns a time for which some datagram has certainly waited.
+func (b *backlog) waitedMs(waitingBytes int, received uint64, now int64) int64 {
+	if waitingBytes == 0 || received >= b.readBy {
+		fewest := (waitingBytes + bytesOfADatagram - 1) / bytesOfADatagram
+		*b = backlog{sinceMs: now, readBy: received + uint64(fewest)}
+	}
+	return now - b.sinceMs
 }
 
 // adjustPace looks at the load. A member with few sessions has no work to pace, and saves the system calls.
 func (w *worker) adjustPace(m *loadMeter) {
 	r := w.root
 	if w.standbys.PeersHere() <= core.RestingSessions {
-		m.lookedMs = 0
+		*m = loadMeter{}
 		w.Pacer.Adjust(pace.Load{}, w.Now)
 		return
 	}
 	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(w.View.State())}
 	var dropped, capacity uint64
+	waitingBytes := 0
 	for _, l := range w.Listeners {
 		for _, conn := range l.Conns {
 			socket := conn.Stats()
 			dropped, capacity = dropped+socket.Overflowed, uint64(socket.RecvBuffer/bytesOfADatagram)
+			waitingBytes += socket.Waiting
 			load.Fill = max(load.Fill, float64(socket.Waiting)/float64(max(1, socket.RecvBuffer)))
 		}
 	}
@@ -47,11 +63,9 @@ func (w *worker) adjustPace(m *loadMeter) {
 	if m.lookedMs != 0 {
 		load.Loss = lossShare(dropped-min(dropped, m.dropped), received-m.received, capacity)
 		load.IsLate = w.Now-m.lookedMs > lateTick
-		if m.wasFilled && load.Fill > 0 && received == m.received {
-			load.StalledMs = m.stalledMs + w.Now - m.lookedMs
-		}
 	}
-	*m = loadMeter{lookedMs: w.Now, dropped: dropped, received: received, wasFilled: load.Fill > 0, stalledMs: load.StalledMs}
+	load.WaitedMs = m.backlog.waitedMs(waitingBytes, received, w.Now)
+	m.lookedMs, m.dropped, m.received = w.Now, dropped, received
 	w.Pacer.Adjust(load, w.Now)
 }
 

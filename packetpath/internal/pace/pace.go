@@ -38,17 +38,17 @@ const (
 type Load struct {
 	Loss       float64 // the share of the datagrams since the last look that found a socket full
 	Fill       float64 // of its fullest socket, from 0 to 1
-	StalledMs  int64   // for which datagrams have waited, and none was read
+	WaitedMs   int64   // for which some datagram has been in a socket
 	Newcomers  int     // packets that wait for a key agreement
 	IsLate     bool    // this look has come much later than planned
 	AnyoneBusy bool    // the log shows a high load of some member
 }
 
 // losesAnswers reports whether answers of devices are probably lost or late at the member itself.
-func (l Load) losesAnswers() bool { return l.Loss >= 0.05 || l.Fill > 1.0/2 || l.StalledMs >= 300 }
+func (l Load) losesAnswers() bool { return l.Loss >= 0.05 || l.Fill > 1.0/2 || l.WaitedMs >= 300 }
 
 func (l Load) hasBacklog() bool {
-	return l.Loss >= 0.01 || l.Fill > 1.0/8 || l.StalledMs > 0 || l.Newcomers > 1_000 || l.IsLate
+	return l.Loss >= 0.01 || l.Fill > 1.0/8 || l.WaitedMs > 0 || l.Newcomers > 1_000 || l.IsLate
 }
 
 // Pacer has the budgets of all jobs of a member. The zero value is ready. Any goroutine may use it, and no method allocates.

@@ -122,7 +122,7 @@ func TestBehindAndOverloaded(t *testing.T) {
 	}{
 		{load: Load{Loss: 0.04, Fill: 0.3, Newcomers: 50_000, IsLate: true}, lasts: 20_000},
 		{load: Load{Loss: 0.05}, isBehind: true},
-		{load: Load{Fill: 0.01, StalledMs: 300}, isBehind: true},
+		{load: Load{Fill: 0.01, WaitedMs: 300}, isBehind: true},
 		{load: Load{Fill: 0.9}, lasts: 9_000, later: 2_900, isBehind: true},
 		{load: Load{Fill: 0.9}, lasts: 9_000, later: 3_000},
 		{load: Load{Fill: 0.9}, lasts: 10_000, isBehind: true, isOverloaded: true},
