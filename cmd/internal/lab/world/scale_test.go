@@ -84,6 +84,16 @@ func TestShortfall(t *testing.T) {
 	}
 }
 
+func TestLongestOutageOfADevice(t *testing.T) {
+	var o deviceOutages
+	for _, out := range [][]int{{1, 2}, {2}, {3}, {3, 1}, {3, 1}, {2, 4}, nil, {3}} {
+		o.note(out)
+	}
+	if o.longest != 3*time.Second || o.device != 3 {
+		t.Errorf("device %d for %v, want device 3 for 3s", o.device, o.longest)
+	}
+}
+
 func TestLongestShortfall(t *testing.T) {
 	var s shortfall
 	for second, n := range []int{0, 5, 5, 0, 1, 9, 1, 0, 2} {

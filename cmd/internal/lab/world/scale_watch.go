@@ -29,6 +29,8 @@ const (
 	// spareHeardWithin is for the root that a device does not relay through. Its member sends an ECHO after 25 s without a packet of the
 	// device, and a subscription gets no answer. A client ranks a root lower only after 61 s of silence.
 	spareHeardWithin = 60 * time.Second
+	// turnsToDeadPath is the time in which a client takes a silent path for alive. So its outage may begin that long after a failure.
+	turnsToDeadPath = 19 * time.Second
 )
 
 // workingMember is a member that can serve devices.
@@ -62,7 +64,7 @@ func (all workingMembers) memberOf(device *client.Client, root vl1.Address, now 
 // scaleCensus is what the devices have at one moment. Their members are those of their own tables of paths.
 type scaleCensus struct {
 	members  [][2]*host // of each device at Alice and Bob; nil: none that works
-	out      int        // devices that are not served
+	out      []int      // the numbers of the devices that are not served
 	unplaced int        // devices that lack a member at a cluster that runs
 	example  int        // a device that is out, or else one that lacks a member
 }
@@ -90,8 +92,9 @@ func (r *scaleRun) census() scaleCensus {
 			c.unplaced, c.example = c.unplaced+1, number
 		}
 	})
-	if out := r.service.out(); len(out) > 0 {
-		c.out, c.example = len(out), out[0]
+	c.out = r.service.out()
+	if len(c.out) > 0 {
+		c.example = c.out[0]
 	}
 	r.last = c
 	return c
@@ -163,7 +166,7 @@ func (s *shortfall) until(percent int) string {
 	return text
 }
 
-// longest returns the longest time in which some device has lacked it without a break.
+// longest returns the longest time in which one device or another has lacked it without a break.
 func (s *shortfall) longest() (longest time.Duration) {
 	var lasts time.Duration
 	for _, p := range s.history {
@@ -178,6 +181,25 @@ func (s *shortfall) longest() (longest time.Duration) {
 
 func (s *shortfall) String() string {
 	return fmt.Sprintf("%7d %6s %6s %6s", s.most, s.until(50), s.until(1), s.until(0))
+}
+
+// deviceOutages follows the outage of each device.
+type deviceOutages struct {
+	present map[int]time.Duration // by the number of the device
+	longest time.Duration
+	device  int // that had it
+}
+
+// note takes the devices that are out at a census.
+func (o *deviceOutages) note(out []int) {
+	present := make(map[int]time.Duration, len(out))
+	for _, number := range out {
+		present[number] = o.present[number] + censusEvery
+		if present[number] > o.longest {
+			o.longest, o.device = present[number], number
+		}
+	}
+	o.present = present
 }
 
 const scaleRow = "%-24s | %28s | %28s | %6s | %7s %7s | %s"
@@ -197,6 +219,7 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 		action()
 	}()
 	var out, toMove shortfall
+	var outages deviceOutages
 	var now scaleCensus
 	time.Sleep(time.Millisecond) // a kill has happened then
 	r.service.noteChange()
@@ -209,20 +232,22 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 				staying += devices[h]
 			}
 		}
-		out.note(after, now.out)
+		unserved := len(now.out)
+		out.note(after, unserved)
+		outages.note(now.out)
 		toMove.note(after, staying)
-		if now.out+staying > 0 || len(done) == 0 {
+		if unserved+staying > 0 || len(done) == 0 {
 			calmSince = time.Now()
 		}
-		if after >= tellAfter && now.out+staying > 0 {
+		if after >= tellAfter && unserved+staying > 0 {
 			tellAfter *= 2
-			r.printf("  after %.0f s, %d are out and %d have to move;%s", after.Seconds(), now.out, staying, r.devicesOfMembers())
-			if now.out+now.unplaced > 0 {
+			r.printf("  after %.0f s, %d are out and %d have to move;%s", after.Seconds(), unserved, staying, r.devicesOfMembers())
+			if unserved+now.unplaced > 0 {
 				r.describe(now.example)
 			}
 		}
 		if after > r.scenario.Wait {
-			r.Errorf("%s: after %v, %d devices are out, and %d have to move", name, r.scenario.Wait, now.out, staying)
+			r.Errorf("%s: after %v, %d devices are out, and %d have to move", name, r.scenario.Wait, unserved, staying)
 			break
 		}
 	}
@@ -236,8 +261,12 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 	if wrong != "" {
 		r.Errorf("%s: %s", name, wrong)
 	}
-	if limit := r.outageLimit(out.most); out.longest() > limit {
-		r.Errorf("%s: devices were out for %v, and may be for %v", name, out.longest(), limit.Round(time.Second))
+	limit := r.outageLimit(out.most).Truncate(time.Second)
+	if outages.longest > limit {
+		r.Errorf("%s: device %d was out for %v, and may be for %v", name, outages.device, outages.longest, limit)
+	}
+	if out.longest() > limit+turnsToDeadPath {
+		r.Errorf("%s: one device or another was out for %v, and may be for %v", name, out.longest(), limit+turnsToDeadPath)
 	}
 }
 
