@@ -222,7 +222,7 @@ func (c *ownUpgrades) relay(planet string, others ...*ownUpgrades) (stop func() 
 	}
 	every := time.Duration(*turnClients) * time.Second / 600
 	swarm := procs.StartTest(c, procs.Command{Path: rootswarm, Args: append(who, "-planet", planet, "-loopback",
-		"-relay", "-frame-every", every.String(), "-json")})
+		"-relay", "-frame-every", every.String(), "-fresh", "1", "-json")})
 	if err := swarm.WaitOutput(c.Ctx, " 10s "); err != nil { // the warm-up is over, and frames count
 		c.Fatal(err)
 	}
@@ -241,6 +241,7 @@ func (c *ownUpgrades) relay(planet string, others ...*ownUpgrades) (stop func() 
 type swarmReport struct {
 	Sent      int `json:"frames_sent"`
 	Received  int `json:"frames_received"`
+	Twice     int `json:"frames_twice"`
 	Redirects int `json:"redirects"`
 	SlowestUS int `json:"latency_max_us"`
 }
@@ -267,7 +268,9 @@ func TestTurnsLoseNothing(t *testing.T) {
 		}
 		c.settled("devel")
 		c.must(0, "restart is complete", append([]string{"restart"}, quickly...)...)
-		if r := stop(); r.Received != r.Sent || r.Sent == 0 || r.Redirects > 0 || !slices.Equal(epochs, c.epochs()) {
+		const copiesOneIn = 10_000 // a member that doubts a path sends by two ways
+		r := stop()
+		if r.Received != r.Sent || r.Sent == 0 || r.Twice > r.Sent/copiesOneIn || r.Redirects > 0 || !slices.Equal(epochs, c.epochs()) {
 			c.Errorf("clients noticed the turns: %+v; epochs %v, then %v", r, epochs, c.epochs())
 		}
 		if out := c.must(0, "", "network", "list"); strings.Contains(out, "upgrade-check") {

@@ -39,6 +39,19 @@ type flow struct {
 	begun  bool  // the last new frame was made after measuring began
 	size   int   // payload of a frame, bytes
 	asked  int64 // when its client asked for a configuration, ns since traffic.start; 0: it has been answered
+
+	arrivals arrivals // of the flow in the other direction
+}
+
+// arrivals has the numbers, plus one, of the last frames that a client has got from its partner.
+type arrivals [16]uint32
+
+// isCopy records a frame, and reports whether it has come before.
+func (a *arrivals) isCopy(number uint32) bool {
+	slot := &a[number%uint32(len(a))]
+	before := *slot
+	*slot = number + 1
+	return before == *slot
 }
 
 // traffic holds the settings of all flows. It is set before the shards run. Only [Swarm.phase] changes it later.
@@ -147,8 +160,13 @@ func (s *shard) make(m *member) {
 	}
 }
 
-func (s *shard) deliver(_ *client.Client, _ vl1.Address, hops uint8, b []byte) {
+func (s *shard) deliver(c *client.Client, _ vl1.Address, hops uint8, b []byte) {
 	if len(b) < frameMin || binary.BigEndian.Uint32(b) != frameMagic || b[4] == 0 {
+		return
+	}
+	// A root sends a packet by two ways if it doubts the first. That must not hide a loss. Repeated frames have no numbers of their own.
+	if s.traffic.fresh == 1 && s.members[c.Label()].flow.arrivals.isCopy(binary.BigEndian.Uint32(b[16:])) {
+		s.count.framesTwice++
 		return
 	}
 	s.count.framesReceived++

@@ -20,6 +20,7 @@ type counters struct {
 	sent, received, unsent, stray            uint64
 	filtered                                 uint64 // the part of stray that NATs dropped
 	framesSent, framesReceived, framesDirect uint64
+	framesTwice                              uint64
 	online                                   int
 	notices                                  [32]uint64
 	latency, lag                             hist
@@ -35,6 +36,7 @@ func (c *counters) merge(o *counters) {
 	c.framesSent += o.framesSent
 	c.framesReceived += o.framesReceived
 	c.framesDirect += o.framesDirect
+	c.framesTwice += o.framesTwice
 	c.online += o.online
 	for i, n := range o.notices {
 		c.notices[i] += n
@@ -58,6 +60,7 @@ type Report struct {
 	FramesSent   uint64  `json:"frames_sent"`
 	FramesGot    uint64  `json:"frames_received"`
 	FramesDirect uint64  `json:"frames_direct"` // received without a relay
+	FramesTwice  uint64  `json:"frames_twice"`  // copies; without -fresh 1, they count as received
 	FramesLost   float64 `json:"frames_lost"`   // share, 0 to 1
 	P50          int64   `json:"latency_p50_us"`
 	P90          int64   `json:"latency_p90_us"`
@@ -94,6 +97,7 @@ type Report struct {
 func (r *Report) fill(c *counters, clients []client.Stats) {
 	r.Sent, r.Received, r.Unsent, r.Filtered = c.sent, c.received, c.unsent, c.filtered
 	r.FramesSent, r.FramesGot, r.FramesDirect = c.framesSent, c.framesReceived, c.framesDirect
+	r.FramesTwice = c.framesTwice
 	if c.framesSent > 0 {
 		r.FramesLost = 1 - min(float64(c.framesReceived)/float64(c.framesSent), 1)
 	}
