@@ -243,6 +243,9 @@ func (w *worker) readConfirmation(c confirmation) {
 	if isCurrent {
 		seen.confirmed.Store(done.built)
 		seen.confirm(done.edition)
+		for _, update := range done.updates { // an unsigned push is confirmed by the ID of its packet
+			seen.bindings.confirmed(update)
+		}
 	}
 	if w.rerouter.confirm(seen, c.network, c.update) {
 		w.deliveries.toDevice(c.deviceKey, reasonReroute, 0, time.Now())
