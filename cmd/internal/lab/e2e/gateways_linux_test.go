@@ -425,13 +425,14 @@ func TestExitNodeAndLAN(t *testing.T) {
 			t.Fatal(err)
 		}
 		procs.StartTest(t, desk.command(fmt.Sprint("exec ping -q ", home.DNS.Servers[0])))
-		o.ctl(`network set home --yes --add-route "` + officeLAN + ` through pi1 lan 192.168.7.128/25"`)
+		const setHome = "network set home --yes --no-wait" // the killed exit node still counts as online
+		o.ctl(setHome + ` --add-route "` + officeLAN + ` through pi1 lan 192.168.7.128/25"`)
 		desk.until(hasRoute)
 		desk.must("ip addr add 192.168.7.200/25 dev eth0")
 		desk.until("! " + hasRoute)
 		o.pi1.must("! " + hasRoute)
 		o.pi2.must("! " + hasRoute)
-		o.ctl(`network set home --yes --remove-route ` + officeLAN + ` --add-route "` + officeLAN + ` through pi1 or pi2 for laptop"`)
+		o.ctl(setHome + ` --remove-route ` + officeLAN + ` --add-route "` + officeLAN + ` through pi1 or pi2 for laptop"`)
 		o.tablet.until("! " + hasRoute)
 		o.laptop.until("ping -c 1 -W 1 " + printerIP)
 
