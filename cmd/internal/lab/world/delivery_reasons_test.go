@@ -203,8 +203,9 @@ func (j pushJudge) spend(reason string, p *configPush) (found bool) {
 	return found
 }
 
+// followsSwitch also counts the failure and the return of a spare gateway, because devices redirect packets away from one that has failed.
 func (j pushJudge) followsSwitch(at time.Time, within time.Duration) bool {
-	return follows(slices.Concat(j.switched[internet], j.switched[behindGateways]), at, within)
+	return follows(slices.Concat(j.switched[internet], j.switched[behindGateways], j.failures), at, within)
 }
 
 // mayHaveForgotten reports whether a confirmed push no longer tells its member that the device has the right routes.

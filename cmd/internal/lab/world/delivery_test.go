@@ -16,6 +16,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -47,6 +48,7 @@ type deliveryModel struct {
 	mtu           uint64
 	via           map[netip.Prefix]netip.Addr
 	switched      map[netip.Prefix][]time.Time
+	failures      []time.Time             // at which a spare gateway has failed or returned
 	routingEvents []time.Time             // switches, and changes in the health of a gateway
 	moves         map[*laptop][]time.Time // to another member
 	causes        []*pushCause
@@ -108,17 +110,29 @@ func (m *deliveryModel) setVia(target netip.Prefix, via netip.Addr) {
 	m.routingEvents = append(m.routingEvents, time.Now())
 }
 
+func (m *deliveryModel) noteFailed(spares gateway.AddressList) {
+	m.note(fmt.Sprint("of the spare gateways, these have failed: ", spares.Addresses()))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.failures = append(m.failures, time.Now())
+}
+
 // followGateways takes the gateway of the LAN and the health of both from the leader.
 func (m *deliveryModel) followGateways(ctx context.Context) {
 	var lastHealth string
+	var lastFailed gateway.AddressList
 	for last := m.addressOf(m.pi1); wait.For(ctx, modelLag); {
 		for _, h := range m.hosts {
 			running := h.running()
 			if running == nil || !running.Cluster.IsLeader() {
 				continue
 			}
-			chosen := running.Networks.Bindings(m.id, m.users[0].id.Address)[0].Gateway
-			next := m.addresses[string(m.id.MAC(chosen))]
+			binding := running.Networks.Bindings(m.id, m.users[0].id.Address)[0]
+			if binding.Failed != lastFailed {
+				m.noteFailed(binding.Failed)
+				lastFailed = binding.Failed
+			}
+			next := m.addresses[string(m.id.MAC(binding.Gateway))]
 			if next != last {
 				m.setVia(behindGateways, next)
 				last = next

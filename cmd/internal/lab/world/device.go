@@ -27,7 +27,7 @@ type device struct {
 	addr netip.AddrPort
 	conn udp.Conn
 
-	hasStandby bool // it follows a RENDEZVOUS about the root, and answers an ECHO where it came from
+	hasStandby bool // it follows a RENDEZVOUS about the root and the offer of a member, and answers an ECHO where it came from
 
 	unplugged atomic.Bool // it sends nothing
 
@@ -146,8 +146,10 @@ func (d *device) hear(b []byte, from netip.AddrPort) {
 	now := time.Now()
 	switch p.Verb() {
 	case vl1.VerbHello, vl1.VerbEcho: // a member probes a device that it remembers
-		if !d.hasStandby || p.Verb() == vl1.VerbHello {
+		if !d.hasStandby {
 			from = d.root
+		} else if p.Verb() == vl1.VerbHello {
+			d.root = from
 		}
 		if answer, err := d.Answer(p, from); err == nil {
 			d.sendTo(from, answer)

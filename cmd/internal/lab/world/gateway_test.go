@@ -362,6 +362,8 @@ func TestCutOffMemberSwitchesNobody(t *testing.T) {
 			if state := o.stateOf(o.pi1); state != admin.GatewayUp {
 				o.Errorf("%s: the gateway is %s", when, state)
 			}
+			o.pi1.use(member) // it has followed the offer of its standby
+			time.Sleep(time.Minute)
 		}
 		o.dropAlso(deaf)
 		heal("cut off from its devices")
