@@ -33,6 +33,7 @@ func (e edition) covers(index uint64) bool {
 // heldConfig is the configuration that a device has shown to have. It confirms each push, and each request names the one that it holds.
 type heldConfig struct {
 	offeredAt     int64 // time of the latest configuration that this member has sent, ms
+	namedAt       int64 // time of the configuration that its last request has named; 0: it has confirmed a push since
 	offered, held edition
 }
 
@@ -52,15 +53,17 @@ func (h *heldConfig) named(time int64) {
 		h.held = closedEdition // no frame passes either
 	case h.offeredAt:
 		h.held = h.offered
+	case h.namedAt: // the answer was lost. In a large network, some always are, and a wait for all devices would not end
 	default:
 		h.held = unknownEdition
 	}
+	h.namedAt = time
 }
 
 func (d *device) confirm(e edition) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.config.held = e
+	d.config.held, d.config.namedAt = e, 0
 }
 
 // held returns the configuration of a device, which may be nil.
