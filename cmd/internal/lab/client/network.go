@@ -50,16 +50,23 @@ func decodeChunk(pkt vl1.Packet, b []byte) (c configChunk, ok bool) {
 	return configChunk{data: b[10 : 10+n], update: b[11+n : 19+n], index: index, total: total}, true
 }
 
-// onConfig handles a chunk of a configuration. The first chunk has the revision and the time. The last one completes the configuration.
+// noteHeld takes the revision and the time from the first chunk of a configuration. The next request names them.
+func (c *Client) noteHeld(chunk configChunk) {
+	if chunk.index == 0 {
+		d := vl2.Dictionary(chunk.data)
+		c.config = held{d.Uint("r"), d.Uint("ts")}
+	}
+}
+
+// onConfig handles a chunk of a configuration. The last one completes the configuration.
 func (c *Client) onConfig(e *Env, r *peer, pkt vl1.Packet, body []byte) {
 	chunk, ok := decodeChunk(pkt, body)
 	if !ok {
 		return
 	}
+	c.noteHeld(chunk)
 	if chunk.index == 0 {
-		d := vl2.Dictionary(chunk.data)
-		c.config = held{d.Uint("r"), d.Uint("ts")}
-		c.takeAddress(binary.BigEndian.Uint64(body), d)
+		c.takeAddress(binary.BigEndian.Uint64(body), vl2.Dictionary(chunk.data))
 	}
 	if c.joined != nil {
 		c.joined.takeChunk(chunk, e.Now)

@@ -102,6 +102,8 @@ func (c *Client) process(e *Env, p *path, pkt vl1.Packet) {
 	case vl1.VerbNetworkConfig:
 		if c.joined != nil {
 			c.onConfig(e, r, pkt, pkt.Payload())
+		} else if chunk, ok := decodeChunk(pkt, pkt.Payload()); ok {
+			c.noteHeld(chunk)
 		}
 		c.confirmConfig(e, p, r, pkt)
 		c.heard(e, p, r, pkt.Hops(), v)
