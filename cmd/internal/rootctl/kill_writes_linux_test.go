@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -233,16 +234,24 @@ func TestUpgradeKilledAtEachWrite(t *testing.T) {
 		return facts, isKilled
 	}
 	want, _ := upgrade(0)
-	for n := *firstKilled; !t.Failed(); n += *killedEvery {
-		got, isKilled := upgrade(n)
-		if diff := cmp.Diff(want, got); diff != "" && got != nil {
-			t.Errorf("after a kill at write %d (-want +got):\n%s", n, diff)
-		}
-		if !isKilled {
-			t.Logf("the upgrade has fewer than %d writes; killed at one of each %d", n, *killedEvery)
-			return
+	const atOnce = 4 // an upgrade mostly waits
+	killFrom := func(first int) {
+		for n := first; !t.Failed(); n += atOnce * (*killedEvery) {
+			got, isKilled := upgrade(n)
+			if diff := cmp.Diff(want, got); diff != "" && got != nil {
+				t.Errorf("after a kill at write %d (-want +got):\n%s", n, diff)
+			}
+			if !isKilled {
+				t.Logf("the upgrade has fewer than %d writes; killed at one of each %d", n, *killedEvery)
+				return
+			}
 		}
 	}
+	var killing sync.WaitGroup
+	for i := range atOnce {
+		killing.Go(func() { killFrom(*firstKilled + i*(*killedEvery)) })
+	}
+	killing.Wait()
 }
 
 // upgradeUntilWrite starts the only member and upgrades it. It reports whether the member was killed at its nth write since the upgrade
