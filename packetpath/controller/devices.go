@@ -86,7 +86,7 @@ func (d *device) softwareLocked() software {
 }
 
 // noteRequest records where a device is and what it runs. It keeps what the request does not show.
-func (d *device) noteRequest(q *packetpath.NetworkRequest) {
+func (d *device) noteRequest(q *packetpath.NetworkRequest, now int64) {
 	isOdd := func(r rune) bool { return r <= ' ' || r > '~' }
 	next := software{version: packVersion(q.Major, q.Minor, q.Patch), plain: !q.RulesEngine}
 	if len(q.System) <= maxSystem && !strings.ContainsFunc(q.System, isOdd) { // the device can send any text
@@ -98,7 +98,7 @@ func (d *device) noteRequest(q *packetpath.NetworkRequest) {
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.config.named(q.Time)
+	d.config.named(q.Time, now-d.configured.Load())
 	old := d.softwareLocked()
 	next.system = cmp.Or(next.system, old.system)
 	if next != old {
@@ -149,7 +149,7 @@ const onlineFor = netadmin.OnlineFor
 // asked records a request.
 func (t *deviceTable) asked(q *packetpath.NetworkRequest, now int64) *device {
 	d := t.get(deviceKey{q.Network, q.Device.Address})
-	d.noteRequest(q)
+	d.noteRequest(q, now)
 	d.asked.Store(now)
 	d.calls.Store(0)
 	return d

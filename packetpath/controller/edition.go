@@ -44,10 +44,17 @@ func (d *device) offer(time int64, e edition) {
 	if time > d.config.offeredAt {
 		d.config.offeredAt, d.config.offered = time, e
 	}
+	if d.config.held == closedEdition && e != closedEdition { // the device does not confirm an answer
+		d.config.held = unknownEdition
+	}
 }
 
-// named records the time of the configuration that a request names. 0 stands for none.
-func (h *heldConfig) named(time int64) {
+// named records the time of the configuration that a request names. 0 stands for none. sinceOffer is the age of the latest offer, ms.
+func (h *heldConfig) named(time, sinceOffer int64) {
+	hasJustConfirmed := h.namedAt == 0 && h.held != unknownEdition && sinceOffer < confirmsWithin.Milliseconds()
+	if hasJustConfirmed && time < h.offeredAt { // the request is older than the push: it has crossed it, or has waited in a queue
+		return
+	}
 	switch time {
 	case 0:
 		h.held = closedEdition // no frame passes either
