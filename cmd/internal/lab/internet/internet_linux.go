@@ -18,6 +18,8 @@ import (
 type Internet struct {
 	// Pass reports whether a packet arrives, and may add to its delay. Run calls it for each packet.
 	Pass func(*Packet) bool
+	// Expired is called in place of Pass for a packet whose TTL ends on the way. It may be nil.
+	Expired func(*Packet)
 
 	sites  []*Site
 	flying []flight // the next to arrive first
@@ -95,7 +97,13 @@ func (n *Internet) route(from *Site, data []byte) {
 	p, ttl := parse(data)
 	p.From = from
 	p.To = n.owner(p.Destination.Addr())
-	if p.To == nil || ttl <= routers {
+	if p.To == nil {
+		return
+	}
+	if ttl <= routers {
+		if n.Expired != nil {
+			n.Expired(&p)
+		}
 		return
 	}
 	now := time.Now()

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 
+	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -30,6 +31,8 @@ type pings struct {
 	conn  net.PacketConn
 	id    int
 
+	from, to vl1.Address
+
 	mu       sync.Mutex
 	sent     []time.Time // by sequence number
 	answered []time.Time // zero: not yet
@@ -39,7 +42,7 @@ var lastPingID atomic.Int32
 
 // ping starts pings with so many bytes of data. They go on until the process ends.
 func (d *device) ping(to *device, size int) *pings {
-	p := &pings{world: d.world, name: d.Name + "-pings-" + to.Name, id: int(lastPingID.Add(1))}
+	p := &pings{world: d.world, name: d.Name + "-pings-" + to.Name, id: int(lastPingID.Add(1)), from: d.id.Address, to: to.id.Address}
 	d.world.must(d.Do(func() (err error) {
 		p.conn, err = net.ListenPacket("ip4:icmp", "0.0.0.0")
 		return err
@@ -106,7 +109,8 @@ func (p *pings) secondsToAnswer(since time.Time) float64 {
 	})
 }
 
-// lost waits for the end of a period, and returns how many of its pings were lost, or [never] if all were.
+// lost waits for the end of a period, and returns how many of its pings were lost, or [never] if all were. It leaves out those that
+// the clients have lost themselves: see [expiredPacket].
 func (p *pings) lost(from time.Time, period time.Duration) float64 {
 	p.world.sleep(time.Until(from.Add(period + lateAfter)))
 	sent, answered, _ := p.between(from, from.Add(period))
@@ -116,7 +120,7 @@ func (p *pings) lost(from time.Time, period time.Duration) float64 {
 	if answered == 0 {
 		return never
 	}
-	return float64(sent - answered)
+	return float64(max(0, sent-answered-p.lostByClients(from, from.Add(period+tick))))
 }
 
 // writeLog lists the pings that were not answered in time, to compare them with the capture.

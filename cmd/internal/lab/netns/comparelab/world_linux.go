@@ -70,8 +70,9 @@ type world struct {
 
 	result result
 
-	mu   sync.Mutex                  // guards drop, and the counters of the devices
-	drop func(*internet.Packet) bool // nil: nothing
+	mu      sync.Mutex                  // guards the following, and the counters of the devices
+	drop    func(*internet.Packet) bool // nil: nothing
+	expired []expiredPacket
 }
 
 const (
@@ -140,7 +141,7 @@ func (w *world) build() {
 		w.must(err)
 	}
 	w.addDevices()
-	w.internet.Pass = w.pass
+	w.internet.Pass, w.internet.Expired = w.pass, w.noteExpired
 	go func() { w.must(errors.Join(w.internet.Run(w.ctx), w.ctx.Err())) }()
 }
 
