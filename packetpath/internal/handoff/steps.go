@@ -148,6 +148,9 @@ func (c *Manager) gone(state *fsm.State, m *move, rec *table.Record) (over bool)
 	l := m.leaving()
 	id, ok := state.Attached(rec, m.v6)
 	switch {
+	case !serves(state, m) && c.isAtThirdMember(state, m, rec):
+		l.Until.Store(0)
+		return true
 	case !serves(state, m):
 		c.takeBack(m)
 		return false
@@ -172,6 +175,13 @@ func (c *Manager) gone(state *fsm.State, m *move, rec *table.Record) (over bool)
 	// peer.
 	at := m.s.Freshest(m.v6, c.w.Now)
 	return !ok || id != c.w.Member || (at != nil && at.Heard.Load() > m.sentAt+quietFor)
+}
+
+// isAtThirdMember reports whether the failover from the target has brought the peer to another member. Its pins outrank the self-redirects
+// of this one. These would only move the peer in the log, and then no member would watch the path that it uses.
+func (c *Manager) isAtThirdMember(state *fsm.State, m *move, rec *table.Record) bool {
+	id, ok := state.Attached(rec, m.v6)
+	return ok && id != c.w.Member && id != m.target
 }
 
 // offerBack ends the silence, and lets the client choose. This member is cut off, so no log will tell it whether the target has failed,
@@ -218,6 +228,9 @@ func (c *Manager) nop(m *move) {
 // back sends the self-redirects that keep the peer here.
 func (c *Manager) back(state *fsm.State, m *move, rec *table.Record) (over bool) {
 	w := c.w
+	if c.isAtThirdMember(state, m, rec) {
+		m.pushes, m.nops = 0, maxNops
+	}
 	if m.s.Heard.Load() < m.began && m.nops < maxNops && w.Now-m.began >= int64(m.nops)*nopAgain {
 		c.nop(m)
 	}
