@@ -331,7 +331,7 @@ func (w *Worker) KeepOpen(s *session.Session) {
 			w.askToOpen(s, sb)
 		}
 	case s.Away(at.Addr.Addr(), w.Now): // an ECHO from here could bring it back
-	case at.Missed.Load() >= standbyMaxMissed:
+	case at.Missed.Load() >= standbyMaxMissed && !w.isOnlyWay(s):
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
 		w.shortenPause(s, at)
@@ -345,6 +345,12 @@ func (w *Worker) KeepOpen(s *session.Session) {
 	case w.mayPark(s, sb, at):
 		w.park(s, at)
 	}
+}
+
+// isOnlyWay reports whether a peer is searched for, and no other root can call it. Its standby then keeps a path that does not answer: the
+// peer may only sleep, and no member is left that could open another one.
+func (w *Worker) isOnlyWay(s *session.Session) bool {
+	return s.Recovery.IsAwaited() && !w.Around.HasOtherRoot()
 }
 
 // askToOpen asks the member of a peer once more to send the peer here.
