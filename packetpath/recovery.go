@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/repair"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -34,6 +35,9 @@ func (r *Root) TakesOver() bool { return r.shared.TakesOver() }
 
 // StepsBack reports whether this member makes its clients prefer any other member or root, because it cannot relay to all devices.
 func (r *Root) StepsBack() bool { return r.shared.Published.Load().IsWithdrawn }
+
+// NoteUnblocked has a device reset that is back in a network. It was left out of the resets for the devices of that network.
+func (r *Root) NoteUnblocked(device vl1.Address) { r.repairs.Report(recovery.Unblocked, device) }
 
 // Resets returns the last resets of a device by this member, the latest first. They lack the name of the member.
 func (r *Root) Resets(device vl1.Address) (all []admin.Reset) {

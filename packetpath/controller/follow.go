@@ -225,6 +225,9 @@ func (f *follower) deviceChanged(state *fsm.State, was, d *network.Device) {
 			f.history.note(k, f.changedInSteadyTime())
 		}
 	}
+	if d.Authorized && was != nil && was.ShutOut() && f.isHere(d.Address) {
+		f.root.NoteUnblocked(d.Address)
+	}
 	switch {
 	case d.Authorized && reach.ChangesTags(n.Network, was, d):
 		f.toDevice(k, reasonDeviceTags)

@@ -25,6 +25,7 @@ const (
 	PeerRoamed
 	PeerRestarted
 	PeerSilent
+	Unblocked
 	HubChanged
 	reasonCount
 )
@@ -70,6 +71,7 @@ var rules = [reasonCount]Rule{
 	PeerRoamed:    {"peer_roamed", "one of its peers has a new address", DirectPath, OneDevice, 14},
 	PeerRestarted: {"peer_restarted", "one of its peers has restarted", DirectPath, OneDevice, 15},
 	PeerSilent:    {"peer_silent", "one of its peers has lost IPv4 or IPv6", DirectPath, OneDevice, 17},
+	Unblocked:     {"unblocked", "it is back in a network, and its peers may have new addresses", DirectPath, OneDevice, 26},
 	HubChanged:    {"hub_changed", "a device of its network has a new address, has restarted, or has lost IPv4 or IPv6", Network, OneDevice, 18},
 }
 
