@@ -32,7 +32,7 @@ func (p *pings) lostByClients(from, until time.Time) (count int) {
 	p.world.mu.Lock()
 	defer p.world.mu.Unlock()
 	for _, e := range p.world.expired {
-		isOurs := e.from == p.from && e.to == p.to || e.from == p.to && e.to == p.from
+		isOurs := (e.from == p.from && e.to == p.to) || (e.from == p.to && e.to == p.from)
 		if isOurs && !e.at.Before(from) && !e.at.After(until) {
 			fmt.Fprintln(p.world.log(p.name), e.at.Format(time.StampMilli), "sent with too small a TTL by", e.from)
 			count++
