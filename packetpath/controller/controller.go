@@ -298,6 +298,7 @@ func (w *worker) answer(
 	config := w.configure(n, to, seen, q.Time, signer)
 	vl2.AnswerChunks(w.space.chunk, n.ID, update, config, signer, func(chunk []byte) { w.out.Answer(q, chunk) })
 	w.noteAnswer(q, seen, to.time)
+	w.deliveries.noteAnswer(key)
 	w.noteHeld(n, to.record, seen, q.Time)
 	w.noteHopUser(key, &plan, to.routes)
 	w.announceHops(ctx, key, &plan)

@@ -44,6 +44,8 @@ type delivery struct {
 	edition edition  // of the first of those pushes
 	retries int      // so far
 
+	isAnswered bool // the device has asked since the latest cause, and was answered
+
 	firstSent time.Time // plus the time for which that push keeps the device busy; zero: nothing was sent yet
 
 	stage stage
@@ -157,7 +159,7 @@ func (q *deliveries) add(t target) {
 	}
 	d.causes++
 	d.since = cmp.Or(d.since, t.since)
-	d.built, d.updates, d.retries = 0, nil, 0
+	d.built, d.updates, d.retries, d.isAnswered = 0, nil, 0, false
 	if d.stage == stageWaiting || d.stage == stageReady && d.reasons.priority() < before.priority() {
 		q.makeReady(d)
 	}
@@ -303,12 +305,22 @@ func (q *deliveries) confirm(k deviceKey, update uint32) (done delivery, ok bool
 	return *d, true
 }
 
-// isOverdue reports whether a device has not confirmed a change even though it was sent again. The rules of a check are not a change.
+// noteAnswer records that a request of a device was answered. The delivery goes on, because a device confirms no answer.
+func (q *deliveries) noteAnswer(k deviceKey) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if d := q.pending[k]; d != nil {
+		d.isAnswered = true
+	}
+}
+
+// isOverdue reports whether a device has not confirmed a change even though it was sent again. The rules of a check are not a change. A
+// device that has asked meanwhile, as after a restart, has probably got the change with the answer.
 func (q *deliveries) isOverdue(k deviceKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := q.pending[k]
-	return d != nil && d.retries > 1 && !d.reasons.has(reasonCheck)
+	return d != nil && d.retries > 1 && !d.isAnswered && !d.reasons.has(reasonCheck)
 }
 
 // timer is the end of the pause of a delivery, or the time of a round.

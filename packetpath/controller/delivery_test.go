@@ -69,6 +69,39 @@ func TestRetries(t *testing.T) {
 	}
 }
 
+func TestOverdue(t *testing.T) {
+	device := deviceKey{1, 2}
+	change := func(q *deliveries, now time.Time) { q.toDevice(device, reasonDevice, 0, now) }
+	check := func(q *deliveries, now time.Time) { q.toDevice(device, reasonCheck, 0, now) }
+	answer := func(q *deliveries, _ time.Time) { q.noteAnswer(device) }
+	push := func(q *deliveries, now time.Time) {
+		a, _ := q.take(priorityDevice, now)
+		q.sent(&a, 0, now)
+	}
+	type steps = []func(*deliveries, time.Time)
+	for _, c := range []struct {
+		name  string
+		steps steps
+		want  bool
+	}{
+		{"sent once", steps{change, push}, false},
+		{"sent again", steps{change, push, push}, true},
+		{"the rules of a check", steps{check, push, push}, false},
+		{"the device has restarted and asked", steps{change, push, push, answer}, false},
+		{"it has asked before the change", steps{answer, change, push, push}, true},
+		{"it has asked between two changes", steps{change, push, answer, change, push, push}, true},
+	} {
+		q, now := newDeliveries(), time.Unix(0, 0)
+		for _, step := range c.steps {
+			now = now.Add(time.Minute)
+			step(q, now)
+		}
+		if got := q.isOverdue(device); got != c.want {
+			t.Errorf("%s: overdue is %t, want %t", c.name, got, c.want)
+		}
+	}
+}
+
 func TestCauseWhileSending(t *testing.T) {
 	q, device, now := newDeliveries(), deviceKey{1, 2}, time.Now()
 	q.toDevice(device, reasonDevice, 0, now)
