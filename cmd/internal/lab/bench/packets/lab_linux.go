@@ -37,6 +37,8 @@ type server struct {
 	lenient bool           // an OK is enough to count a client as known, because some roots send no ECHO
 	wire    wire           // only with -wire
 	most    float64        // packets a second that it returned in the last warm-up
+
+	restarts int // of its clients, so far
 }
 
 // lab has the servers and the load generator.
@@ -211,7 +213,7 @@ func (l *lab) close() {
 		p.Kill()
 	}
 	if l.load != nil {
-		_ = l.load.conn.Close()
+		l.load.close()
 	}
 	_ = os.RemoveAll(l.dir)
 }

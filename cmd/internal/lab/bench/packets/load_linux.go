@@ -21,7 +21,8 @@ const (
 // load simulates the clients of a root for a benchmark: they send HELLOs, answer the root's ECHOs, and send the packets of a
 // scenario. It belongs to one goroutine.
 type load struct {
-	*socket
+	*socket           // the one of ports from which the clients send
+	ports   []*socket // the first, and one for each restart
 	clients []peer
 	byAddr  map[vl1.Address]*peer
 	root    vl1.Identity
@@ -37,6 +38,7 @@ type load struct {
 	answered int  // OKs from the root
 	relayed  int  // packets of clients that came back, from the root or the reflector
 	asked    int  // ECHOs from the root that were answered
+	greeted  int  // HELLOs from the root
 }
 
 type peer struct {
@@ -54,6 +56,7 @@ func newLoad(ids []*vl1.SecretIdentity, root vl1.Identity, conn udp.Conn, networ
 		byAddr: make(map[vl1.Address]*peer, len(ids)), clients: make([]peer, len(ids)),
 		frames: make([]byte, len(ids)*frameSize),
 	}
+	l.ports = []*socket{l.socket}
 	for i, id := range ids {
 		key, err := id.Agree(&root.Key)
 		if err != nil {
@@ -110,9 +113,36 @@ func (l *load) request(p *peer, v vl1.Verb, buf []byte) []byte {
 }
 
 // receive processes incoming packets and answers the root's ECHOs.
-func (l *load) receive() (any bool) { return l.read(l.take) }
+func (l *load) receive() (any bool) {
+	for _, port := range l.ports {
+		any = port.read(func(m *udp.Message) { l.take(m, port) }) || any
+		if port != l.socket && port.n > 0 {
+			port.flush()
+		}
+	}
+	return any
+}
 
-func (l *load) take(m *udp.Message) {
+// usePort lets the clients send from one of their ports. It opens the port if that is the next one.
+func (l *load) usePort(number int) error {
+	if number == len(l.ports) {
+		conn, err := listen()
+		if err != nil {
+			return err
+		}
+		l.ports = append(l.ports, newSocket(conn))
+	}
+	l.socket = l.ports[number]
+	return nil
+}
+
+func (l *load) close() {
+	for _, port := range l.ports {
+		_ = port.conn.Close()
+	}
+}
+
+func (l *load) take(m *udp.Message, at *socket) {
 	pkt, err := vl1.ParsePacket(m.Buf[:m.N])
 	if err != nil {
 		return
@@ -147,9 +177,11 @@ func (l *load) take(m *udp.Message) {
 			p.known = true
 			l.asked++
 		}
+	case vl1.VerbHello:
+		l.greeted++
 	}
 	if ok := answerChallenge(make([]byte, 0, 128), l.rng.Uint64(), pkt, &p.key, m.Addr); ok != nil {
-		l.post(p.at, m.Addr, ok)
+		at.post(p.at, m.Addr, ok)
 	}
 }
 

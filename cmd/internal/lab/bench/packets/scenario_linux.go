@@ -17,11 +17,13 @@ type scenario struct {
 	asked float64 // the greatest acceptable ratio; 0: no limit
 	// rest is how long clients must be silent before the run, because a root answers each only at intervals.
 	rest time.Duration
-	run  func(l *lab, s *server) (outcome, error)
+	// prepare brings the clients into the state that the run needs. It is not measured, and may be nil.
+	prepare func(l *lab, s *server)
+	run     func(l *lab, s *server) (outcome, error)
 }
 
-// stage is the state of the clients. A root takes an early HELLO for a restart, and has the partners of that client test their paths for
-// many seconds. So the HELLOs that stand for regular ones come before clients have partners, and the others last.
+// stage is the state of the clients. After the restart of a client, a root has its partners test their paths for many seconds. So the
+// restarts come last, and those of [lab.greetEarly] before clients have partners.
 type stage string
 
 const (
@@ -60,28 +62,62 @@ func loopbackScenarios() []scenario {
 			return l.load.closed(s.at, time.Minute, len(l.load.clients), 1, build), nil
 		}
 	}
+	request := func(v vl1.Verb) func(*lab, *server) (outcome, error) {
+		return once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, v, buf) })
+	}
 	return []scenario{
-		{"relay, unrelated packets", paired, 1.20, 0, relay(1)},
-		{"relay, bursts of 32 of a flow", paired, 0.50, 0, relay(burst)},
-		{"relay, 10,000/s", paired, 1.20, 0, rate(10_000)},
-		{"relay, 60,000/s", paired, 1.50, 0, rate(60_000)},
-		{"relay, first packet of a pair", paired, 0, 0, once((*load).frameToRandom)},
-		{"HELLO", unpaired, 1.50, turnEvery, once((*load).hello)},
-		{"ECHO", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbEcho, buf) })},
-		{"WHOIS", unpaired, 1.50, turnEvery, once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, vl1.VerbWhois, buf) })},
-		{configScenario, unpaired, 0, turnEvery, once((*load).configRequest)},
-		{"HELLO after a restart", restarting, 0, turnEvery, once((*load).hello)},
+		{name: "relay, unrelated packets", stage: paired, asked: 1.20, run: relay(1)},
+		{name: "relay, bursts of 32 of a flow", stage: paired, asked: 0.50, run: relay(burst)},
+		{name: "relay, 10,000/s", stage: paired, asked: 1.20, run: rate(10_000)},
+		{name: "relay, 60,000/s", stage: paired, asked: 1.50, run: rate(60_000)},
+		{name: "relay, first packet of a pair", stage: paired, run: once((*load).frameToRandom)},
+		{name: "HELLO", stage: unpaired, asked: 1.50, prepare: (*lab).greetEarly, run: once((*load).hello)},
+		{name: "ECHO", stage: unpaired, asked: 1.50, rest: turnEvery, run: request(vl1.VerbEcho)},
+		{name: "WHOIS", stage: unpaired, asked: 1.50, rest: turnEvery, run: request(vl1.VerbWhois)},
+		{name: configScenario, stage: unpaired, rest: turnEvery, run: once((*load).configRequest)},
+		{name: "HELLO after a restart", stage: restarting, run: (*lab).restartClients},
 	}
 }
 
 // wireScenarios returns the scenarios whose load comes from the generator.
 func wireScenarios() []scenario {
-	return []scenario{
-		{"relay, unrelated packets", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 0) }},
-		{"relay, half of the maximum", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }},
-		{"relay, bursts of 32 of a flow", paired, 0.10, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, burst, 0) }},
-		{"relay, 10,000/s", paired, 0, 0, func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, 10_000) }},
+	generate := func(row int, perSecond float64) func(*lab, *server) (outcome, error) {
+		return func(l *lab, s *server) (outcome, error) { return l.generate(s, row, perSecond) }
 	}
+	half := func(l *lab, s *server) (outcome, error) { return l.generate(s, 1, s.most/2) }
+	return []scenario{
+		{name: "relay, unrelated packets", stage: paired, asked: 0.10, run: generate(1, 0)},
+		{name: "relay, half of the maximum", stage: paired, run: half},
+		{name: "relay, bursts of 32 of a flow", stage: paired, asked: 0.10, run: generate(burst, 0)},
+		{name: "relay, 10,000/s", stage: paired, run: generate(1, 10_000)},
+	}
+}
+
+// greetEarly makes the next HELLO of each client count as a regular one. That would be due only after minutes, and rootd takes an earlier
+// one for a restart. But it does not if the last one came in the second before, by its clock. So each client sends one as a second begins.
+func (l *lab) greetEarly(s *server) {
+	const answeredAgain = 1400 * time.Millisecond // leaves time for the run before the next second ends
+	second := time.Now().Truncate(time.Second).Add(time.Second)
+	l.load.answerUntil(second)
+	l.load.closed(s.at, time.Minute, len(l.load.clients), 1, (*load).hello)
+	l.load.answerUntil(second.Add(answeredAgain))
+}
+
+// restartClients sends a HELLO of each client from a new port, as a client does that has restarted. The run lasts until the server has
+// reset the partners, because a server that takes longer for that is no cheaper.
+func (l *lab) restartClients(s *server) (outcome, error) {
+	if err := l.load.usePort(s.restarts + 1); err != nil {
+		return outcome{}, err
+	}
+	s.restarts++
+	asked := l.load.asked
+	o := l.load.closed(s.at, time.Minute, len(l.load.clients), 1, (*load).hello)
+	for greeted := -1; greeted != l.load.greeted; {
+		greeted = l.load.greeted
+		l.load.answerUntil(time.Now().Add(turnEvery))
+	}
+	l.load.asked = asked // these ECHOs are part of the cost, and no packets of their own
+	return o, nil
 }
 
 // frame returns a packet from a client to its partner.
@@ -155,6 +191,13 @@ func (l *load) settle() {
 	}
 }
 
+func (l *load) answerUntil(end time.Time) {
+	for ; time.Now().Before(end); time.Sleep(time.Millisecond) { //nolint:forbidigo // a measured pause
+		l.receive()
+		l.flush()
+	}
+}
+
 // round runs a scenario against each server, and adds the figures to its result.
 func (l *lab) round(r *result) error {
 	for k := range l.servers {
@@ -163,6 +206,9 @@ func (l *lab) round(r *result) error {
 		l.load.at(s.at)
 		if err := l.warmUp(s); err != nil {
 			return err
+		}
+		if r.scenario.prepare != nil {
+			r.scenario.prepare(l, s)
 		}
 		before, err := s.cpu()
 		if err != nil {
