@@ -108,6 +108,11 @@ replay: ## Deal the lab's faults to whole members in virtual time; a seed repeat
 long: ## Run a long test or a measurement; without a name, list them [NAME=crowd]
 	@GO=$(GO) TEST='$(GO) test $(TEST_FLAGS)' VERSION=$(VERSION) RELEASE=$(RELEASE) BASE=$(BASE) ONLY='$(value ONLY)' .ci/long $(NAME)
 
+# Former names of two long tests.
+.PHONY: bench-compare crowd
+bench-compare: ; @$(MAKE) long NAME=benchmarks
+crowd: ; @$(MAKE) long NAME=crowd
+
 .PHONY: nightly
 nightly: ## Run the long tests that a release must pass; a stopped run goes on [PARTS="e2e fuzz"] [AGAIN=1] [ZEROTIER="1.14/zerotier-one …"]
 	@.ci/nightly $(if $(AGAIN),--again) $(PARTS)
