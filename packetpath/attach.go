@@ -163,8 +163,3 @@ func (w *worker) report(state *fsm.State) vl1.RootReport {
 	}
 	return r
 }
-
-// A member takes a peer only after the peer answered an ECHO that was sent within the last two seconds. A packet from the peer does not
-// prove that the peer receives anything, and a path that was confirmed minutes ago may be dead. So an arriving peer gets ECHOs until it
-// answers one ([handoff.Worker.Place]). The first leaves with the answer to its packet; the handoff manager sends the others.
-const ()

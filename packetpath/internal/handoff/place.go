@@ -44,6 +44,10 @@ const (
 
 // Place decides to which member a peer should be attached in the log. The peer sent a packet on a confirmed path, or through another root
 // (at is nil). If due is set, the log needs an update even if the peer has not moved.
+//
+// A member takes a peer only after the peer answered an ECHO that was sent within the last two seconds. A packet from the peer does not
+// prove that the peer receives anything, and a path that was confirmed minutes ago may be dead. So an arriving peer gets ECHOs until it
+// answers one. The first leaves with the answer to its packet; the [Manager] sends the others.
 func (w *Worker) Place(s *session.Session, at *session.Path, due bool) {
 	if w.Link == nil || at == nil {
 		if due {
