@@ -48,7 +48,7 @@ type deliveryModel struct {
 	mtu           uint64
 	via           map[netip.Prefix]netip.Addr
 	switched      map[netip.Prefix][]time.Time
-	failures      []time.Time             // at which a spare gateway has failed or returned
+	failures      []time.Time             // at which a spare gateway has failed or returned, or the last one has failed
 	routingEvents []time.Time             // switches, and changes in the health of a gateway
 	moves         map[*laptop][]time.Time // to another member
 	causes        []*pushCause
@@ -142,6 +142,9 @@ func (m *deliveryModel) followGateways(ctx context.Context) {
 				m.note("the gateways are " + health)
 				m.mu.Lock()
 				m.routingEvents = append(m.routingEvents, time.Now())
+				if health == "down, down" { // no switch follows, but a member that has just got a device cannot tell what that holds
+					m.failures = append(m.failures, time.Now())
+				}
 				m.mu.Unlock()
 				lastHealth = health
 			}

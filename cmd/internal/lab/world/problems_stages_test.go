@@ -512,9 +512,9 @@ func networkStages() map[*problem.Kind]stage {
 			set(l, network.NetworkPools, network.Network{})
 			l.join(l.hosts[0])
 		}),
-		problem.PolicyOutdated: causedAlone(func(l *lan) { // as feature level 5 has stored it; level 6 refuses the line
+		problem.PolicyOutdated: causedAlone(func(l *lan) { // as feature level 5 has stored it; only level 6 knows these words
 			dropAll := vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})
-			set(l, network.NetworkPolicy|network.NetworkRules, network.Network{Policy: "laptop and phone may not reach pi", Rules: dropAll})
+			set(l, network.NetworkPolicy|network.NetworkRules, network.Network{Policy: "everybody reaches their own devices", Rules: dropAll})
 		}),
 		problem.IdentityCloned: causedAlone(func(l *lan) {
 			original, _ := l.join(l.hosts[0])
