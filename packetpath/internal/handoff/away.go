@@ -15,6 +15,9 @@ import (
 
 // This file handles the packets and messages of peers that are moving, or have just moved.
 
+// unknownAge is the age of the last HELLO in a [core.KindMain], if the sender has seen none.
+const unknownAge = math.MaxUint32
+
 // SentTo reports whether this member sent a peer to the member that claims it, and records the arrival.
 func (w *Worker) SentTo(member table.MemberID, f session.PeerFamily) bool {
 	s := w.Sessions.Get(f.Peer)
@@ -29,7 +32,7 @@ func (w *Worker) SentTo(member table.MemberID, f session.PeerFamily) bool {
 	if o := l.Origin.Load(); o != nil {
 		var space [32]byte
 		b := vl1.AppendEndpoint(s.ID.Address.Append(space[:0]), o.Addr)
-		w.Notify(member, core.KindMain, binary.BigEndian.AppendUint32(b, uint32(min(w.Now-s.Recovery.HelloMs(), math.MaxUint32))))
+		w.Notify(member, core.KindMain, binary.BigEndian.AppendUint32(b, uint32(min(w.Now-s.Recovery.HelloMs(), unknownAge))))
 	}
 	w.SendPartners(member, s)
 	w.Repairer.Remind(s)
@@ -47,7 +50,7 @@ func (w *Worker) MainPath(b []byte) {
 		return
 	}
 	w.FindMain(s, ep)
-	if age := b[vl1.AddressLen+size:]; len(age) >= 4 {
+	if age := b[vl1.AddressLen+size:]; len(age) >= 4 && binary.BigEndian.Uint32(age) != unknownAge {
 		s.Recovery.SetHelloMs(w.Now - int64(binary.BigEndian.Uint32(age)))
 	}
 }
