@@ -126,8 +126,9 @@ func (c *endpointChecker) adopt(state *fsm.State, me *fsm.Member) {
 // due reports whether a verdict needs another look, or whether the probes in the log contradict it.
 func (c *endpointChecker) due(state *fsm.State) bool {
 	asked, answered := state.Reachable(c.cluster.ID())
+	noneIsOpen := !anyEndpointOpen(state)
 	for i, endpoint := range c.endpoints {
-		pause := c.findings[endpoint].pause(c.now())
+		pause := c.findings[endpoint].pause(c.now(), noneIsOpen)
 		if pause == 0 && (asked&^answered)>>i&1 != 0 {
 			pause = recheck
 		}

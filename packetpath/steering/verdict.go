@@ -89,12 +89,13 @@ func (f *finding) judgeClosed(e *evidence, now time.Time) {
 	} else {
 		good = good || now.Sub(f.since) >= fsm.NoClientFor
 	}
+	holds := !e.noneIsOpen // without an open endpoint, the hold would keep clients at closed ones
 	switch {
 	case !good:
 		f.hasClosedAgain, f.goodSince = !f.goodSince.IsZero(), time.Time{}
-	case f.goodSince.IsZero():
+	case holds && f.goodSince.IsZero():
 		f.goodSince = now
-	case now.Sub(f.goodSince) < f.hold && !e.noneIsOpen: // without an open endpoint, the hold would keep clients at closed ones
+	case holds && now.Sub(f.goodSince) < f.hold: // it must go on answering
 	case e.probesFail() && e.clientsAnswer():
 		f.set(fsm.EndpointNoProbe, now)
 	default:
@@ -118,11 +119,11 @@ func (f *finding) set(verdict fsm.Verdict, now time.Time) {
 }
 
 // pause returns the time until the endpoint needs its next check, or 0 if only a suspicion starts one. A firewall rule is often taken back
-// at once, and otherwise stays for long.
-func (f *finding) pause(now time.Time) time.Duration {
+// at once, and otherwise stays for long. While no endpoint of the cluster is open, all clients wait for the first one that is.
+func (f *finding) pause(now time.Time, noneIsOpen bool) time.Duration {
 	const shortest, longest = 2 * time.Second, 15 * time.Second
 	switch {
-	case f.doubts > 0, f.closed() && !f.goodSince.IsZero():
+	case f.doubts > 0, f.closed() && (noneIsOpen || !f.goodSince.IsZero()):
 		return shortest
 	case f.verdict == fsm.EndpointOpen:
 		return 0

@@ -67,6 +67,29 @@ func TestEndpointClosesAgainWhileItWaits(t *testing.T) {
 	}
 }
 
+func TestLastEndpointOpensAtOnce(t *testing.T) {
+	for _, c := range []struct {
+		noneIsOpen bool
+		pause      time.Duration
+		want       fsm.Verdict
+	}{
+		{false, 10 * time.Second, fsm.EndpointNoClient},
+		{true, 2 * time.Second, fsm.EndpointOpen},
+	} {
+		var f finding
+		f.close(fsm.EndpointNoClient, 0, time.Unix(0, 0))
+		now := time.Unix(100, 0)
+		if got := f.pause(now, c.noneIsOpen); got != c.pause {
+			t.Errorf("none is open: %t; the next check is after %v, want %v", c.noneIsOpen, got, c.pause)
+		}
+		e := evidence{noneIsOpen: c.noneIsOpen}
+		e.Reached, e.Answered = 1, 5
+		if f.judge(&e, now); f.verdict != c.want {
+			t.Errorf("none is open: %t; after clients have answered, the verdict is %q, want %q", c.noneIsOpen, f.verdict, c.want)
+		}
+	}
+}
+
 func TestTrafficStops(t *testing.T) {
 	for _, c := range []struct {
 		packets []uint64
