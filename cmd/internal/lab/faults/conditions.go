@@ -14,6 +14,7 @@ import (
 type outage struct {
 	judge.Outage
 	trial  *Trial
+	probe  *Probe
 	device *Device
 }
 
@@ -26,6 +27,7 @@ const (
 	deadPathLasts = 15 * time.Second
 	// standbyWithin is the time in which a member has asked a standby again.
 	standbyWithin = 35 * time.Second
+	heavyLoss     = 0.2
 )
 
 // last returns the last event that matches, if it has happened at most so long before the outage or in its first seconds.
@@ -90,6 +92,25 @@ func (o *outage) whileRelayIsCutOff() (longest time.Duration) {
 		if e.is("cut") && isApart {
 			longest = max(longest, o.overlap(e.at, e.ended))
 		}
+	}
+	return longest
+}
+
+func (o *outage) whileTCPBacksOff() (longest time.Duration) {
+	if !o.device.OnlyTCP {
+		return 0
+	}
+	relay, device := &o.trial.Member(o.device.Relay).Machine, &o.device.Machine
+	for _, e := range o.trial.events {
+		isBetween := (e.hits(relay) && slices.Contains(e.others, device)) || (e.hits(device) && slices.Contains(e.others, relay))
+		if e.loss < heavyLoss || !isBetween {
+			continue
+		}
+		until := e.ended
+		if !until.IsZero() {
+			until = until.Add(until.Sub(e.at))
+		}
+		longest = max(longest, o.overlap(e.at, until))
 	}
 	return longest
 }
@@ -193,13 +214,16 @@ func (o *outage) followsLossOfStandby() bool {
 }
 
 func (o *outage) followsLoss() bool {
-	const heavy = 0.2
 	failure := o.last(sameMoment, (*event).isFailure)
 	return failure != nil && slices.ContainsFunc(o.trial.events, func(e *event) bool {
 		m := failure.machines[0]
 		isRecent := e.ended.IsZero() || failure.at.Sub(e.ended) < time.Minute
-		return e.loss >= heavy && isRecent && (e.hits(m) || slices.Contains(e.others, m))
+		return e.loss >= heavyLoss && isRecent && (e.hits(m) || slices.Contains(e.others, m))
 	})
+}
+
+func (o *outage) followsRestartInLAN() bool {
+	return o.probe.To != nil && o.probe.From.sharesRouter(o.probe.To) && o.ownFault(sameMoment, "restart") != nil
 }
 
 func (o *outage) followsRestartAtHello() bool {

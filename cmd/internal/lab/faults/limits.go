@@ -42,6 +42,17 @@ func Limits() []Limit {
 			applies: func(o *outage) bool { return o.whileRelayIsCutOff() > 0 }, measure: (*outage).whileRelayIsCutOff,
 		},
 		{
+			Name: "loss-at-tcp-relay", Situation: "a fifth of the packets or more get lost between a device and its TCP relay",
+			Effect:  "TCP doubles its pause with each loss, so the device may be out while the loss lasts, and as long again",
+			applies: func(o *outage) bool { return o.whileTCPBacksOff() > 0 }, measure: (*outage).whileTCPBacksOff,
+		},
+		{
+			Name: "restart-in-a-lan", Situation: "a client restarts, and a peer in its LAN uses a port that the client no longer has",
+			Effect: "that peer keeps the dead path for 19 s. A root in the internet cannot reset paths to private addresses " +
+				"(`node/SelfAwareness.cpp:64`)",
+			applies: (*outage).followsRestartInLAN, adds: deadPathLasts,
+		},
+		{
 			Name: "new-address-at-death", Situation: "a device gets a new address at the moment when its member fails",
 			Effect: "nothing passes its new NAT until the client turns to the other root, which takes up to four minutes " +
 				"(`_PingPeersThatNeedPing` in `node/Node.cpp`)",
@@ -139,7 +150,7 @@ func (t *Trial) recognize(p *Probe, o judge.Outage) (best *Limit, adds time.Dura
 	}
 	all := Limits()
 	for _, d := range p.devices() {
-		at := &outage{Outage: o, trial: t, device: d}
+		at := &outage{Outage: o, trial: t, probe: p, device: d}
 		for i := range all {
 			l := &all[i]
 			if !l.CausesOutage() || !l.applies(at) {

@@ -41,6 +41,7 @@ func TestLimitsExcuseOnlyTheirSituations(t *testing.T) {
 		{name: "a death after a short sleep", fault: "sleep laptop; after 5s wake; kill a1"},
 		{name: "a death long after a wake", before: "sleep laptop; after 40s wake", fault: "kill a1"},
 		{name: "a cut at a device with UDP", fault: "cut a1 from a2 b1"},
+		{name: "loss at a device with UDP", fault: "lose 30% between a1 and all"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
