@@ -38,7 +38,16 @@ func (w *Worker) RepeatChallenge(s *session.Session, at *session.Path) {
 	w.Inc(stats.Challenges)
 	at.Earlier.Store(last)
 	at.EarlierID.Store(at.EchoID.Load())
-	at.EchoID.Store(w.Seal(at.Origin, s, p))
+	at.EchoID.Store(w.sealChallenge(s, at, p))
+}
+
+// sealChallenge sends a challenge, and returns its ID. At a closed endpoint it looks relayed, or it would bring a client that knows the
+// path back to it.
+func (w *Worker) sealChallenge(s *session.Session, at *session.Path, p vl1.Packet) uint64 {
+	if at.Confirmed.Load() && w.IsClosedFor(at) {
+		p.SetHops(1)
+	}
+	return w.Seal(at.Origin, s, p)
 }
 
 // ChallengePacket starts the packet whose answer proves that the peer receives. That is an ECHO, or for the oldest clients a WHOIS for this root.
@@ -116,5 +125,5 @@ func (w *Worker) Challenge(s *session.Session, at *session.Path) {
 		return
 	}
 	w.Inc(stats.Challenges)
-	at.EchoID.Store(w.Seal(at.Origin, s, p))
+	at.EchoID.Store(w.sealChallenge(s, at, p))
 }

@@ -154,11 +154,22 @@ func (l *Loop) reviewShard() {
 		l.shardsLeft--
 		l.Sessions.Each(l.shardsLeft, func(s *session.Session) {
 			seen++
+			l.noteOtherFamily(s)
 			l.review(s)
 		})
 	}
 	if l.shardsLeft > 0 {
 		l.queue.Wake()
+	}
+}
+
+// noteOtherFamily records the member that has the other address family of a device. If that one has failed, the device may relay there,
+// and no standby offers itself.
+func (l *Loop) noteOtherFamily(s *session.Session) {
+	for _, v6 := range [2]bool{false, true} {
+		if member := l.MemberOf(s.ID.Address, v6); member != 0 && !l.Around.Hears(member) && member != l.Member {
+			s.Recovery.NoteFormer(member)
+		}
 	}
 }
 

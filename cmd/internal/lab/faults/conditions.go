@@ -228,7 +228,11 @@ func (o *outage) followsRestartInLAN() bool {
 
 func (o *outage) followsRestartAtHello() bool {
 	e := o.ownFault(sameMoment, "restart")
-	return e != nil && e.sinceHello >= helloDueFrom && e.sinceHello <= helloDueUntil
+	if e == nil {
+		return false
+	}
+	isDue, wasJustSent := e.sinceHello >= helloDueFrom && e.sinceHello <= helloDueUntil, e.sinceHello < sameMoment
+	return isDue || wasJustSent
 }
 
 func (o *outage) followsRestartWithLostPartners() bool {
