@@ -70,6 +70,27 @@ func TestResetFromAClosedEndpoint(t *testing.T) {
 	}
 }
 
+// A direct ECHO would bring the dead path back, too.
+func TestEchoFromAClosedEndpointLooksRelayed(t *testing.T) {
+	for _, tc := range []struct {
+		closedV6, isDirect bool // the client uses IPv4
+	}{{closedV6: false, isDirect: false}, {closedV6: true, isDirect: true}} {
+		inLab(t, nil, func(l *lab) {
+			c, _ := l.partners()
+			time.Sleep(time.Second)
+			l.nodes[0].logAsClosed(tc.closedV6)
+			out := l.nodes[0].Root.NewMessenger()
+			out.Ask(c.ID.Address)
+			out.Flush()
+			c.mute = true
+			p := c.next()
+			if p == nil || p.Verb() != vl1.VerbEcho || (p.Hops() == 0) != tc.isDirect {
+				t.Errorf("IPv6 is closed: %t; the client got %v, want an ECHO that is direct: %t", tc.closedV6, p, tc.isDirect)
+			}
+		})
+	}
+}
+
 // A client drops an ECHO that closely follows another one. So partners that are both reset twice stop using a direct path that works.
 func TestPartnersThatRelayAfterAResetAreIntroducedAgain(t *testing.T) {
 	for _, tc := range []struct {

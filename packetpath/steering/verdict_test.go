@@ -84,7 +84,8 @@ func TestLastEndpointOpensAtOnce(t *testing.T) {
 		}
 		e := evidence{noneIsOpen: c.noneIsOpen}
 		e.Reached, e.Answered = 1, 5
-		if f.judge(&e, now); f.verdict != c.want {
+		f.judge(&e, now)
+		if f.verdict != c.want {
 			t.Errorf("none is open: %t; after clients have answered, the verdict is %q, want %q", c.noneIsOpen, f.verdict, c.want)
 		}
 	}
