@@ -197,6 +197,10 @@ func TestDiagnose(t *testing.T) {
 		{admin.CausePath, "m1 relays packets from printer", func(s *scene) { sender(s).Seen &^= HearsPeer; sender(s).Relayed = 1 }},
 		{admin.CausePath, "the check have restored the path", func(s *scene) { s.FoundDeadPath = true }},
 		{admin.CausePath, "does not accept the answer", func(s *scene) { sender(s).Seen &^= GetsAnswer }},
+		{admin.CausePath, "frames leave printer, but do not arrive", func(s *scene) { // the other direction was not tested
+			sender(s).Seen &^= SendsToPeer | HearsPeer | GetsAnswer
+			s.Receiver.Seen &^= HearsPeer
+		}},
 		{admin.CausePlanet, "printer has another planet", func(s *scene) {
 			s.Receiver.Seen &^= HearsPeer
 			s.printer.Upstream = &admin.UpstreamDevice{}

@@ -157,16 +157,19 @@ func (d *diagnosis) path() bool {
 	if d.receiver == nil {
 		return d.pass("path", "server %s offers the service to %s", d.seen.Sender.Member, d.Sender)
 	}
+	untested := "" // the other direction may still show that the path is broken
 	for _, way := range [2][2]*Party{{d.Sender, d.receiver}, {d.receiver, d.Sender}} {
 		from, to := way[0], way[1]
 		switch {
 		case d.reportOf(to).Seen.Has(HearsPeer):
 		case d.reportOf(from).Seen.Has(SendsToPeer):
 			return d.fail("path", d.lost(from, to))
-		default:
-			why := fmt.Sprintf("%s sent no test frame to %s", from, to)
-			return d.skip("path", why, "check that the rules pass ARP and neighbour discovery")
+		case untested == "":
+			untested = fmt.Sprintf("%s sent no test frame to %s", from, to)
 		}
+	}
+	if untested != "" {
+		return d.skip("path", untested, "check that the rules pass ARP and neighbour discovery")
 	}
 	d.out.Path = &admin.WhyPath{Relayed: d.seen.Sender.relayed() || d.seen.Receiver.relayed()}
 	switch {
