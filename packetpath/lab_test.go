@@ -161,8 +161,13 @@ func (c *client) hello(change func(*vl1.Hello)) uint64 {
 // datagram returns the next datagram, or nil if none comes in two seconds.
 func (c *client) datagram() ([]byte, netip.AddrPort) {
 	c.Helper()
+	return c.datagramBefore(time.Now().Add(2 * time.Second))
+}
+
+func (c *client) datagramBefore(deadline time.Time) ([]byte, netip.AddrPort) {
+	c.Helper()
 	batch := []udp.Message{{Buf: make([]byte, 2*vl1.MaxPacket)}}
-	_ = c.conn.SetReadDeadline(time.Now().Add(2 * time.Second))
+	_ = c.conn.SetReadDeadline(deadline)
 	n, err := c.conn.Read(batch)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil, netip.AddrPort{}

@@ -162,41 +162,44 @@ type probedClient struct {
 func (c *probedClient) live(d time.Duration) {
 	c.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		b, from := c.datagram()
-		if b == nil {
-			continue
+		if b, from := c.datagram(); b != nil {
+			c.handle(b, from)
 		}
-		p, err := vl1.ParsePacket(b)
-		if err == nil {
-			err = vl1.Dearmor(p, &c.Key)
-		}
-		if err != nil {
-			c.Fatal(err)
-		}
+	}
+}
+
+func (c *probedClient) handle(b []byte, from netip.AddrPort) {
+	c.Helper()
+	p, err := vl1.ParsePacket(b)
+	if err == nil {
+		err = vl1.Dearmor(p, &c.Key)
+	}
+	if err != nil {
+		c.Fatal(err)
+	}
+	if from == c.near {
+		c.count(p)
+	}
+	switch p.Verb() {
+	case vl1.VerbEcho:
 		if from == c.near {
-			c.count(p)
-		}
-		switch p.Verb() {
-		case vl1.VerbEcho:
-			if from == c.near {
-				if time.Since(c.nearEchoed) < time.Second/6 {
-					continue
-				}
-				c.nearEchoed = time.Now()
+			if time.Since(c.nearEchoed) < time.Second/6 {
+				return
 			}
-			c.sendTo(from, vl1.AppendOKEcho(c.Packet(vl1.VerbOK), p.ID(), p.Payload()))
-		case vl1.VerbHello:
-			c.sendTo(from, vl1.AppendOKHello(c.Packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
-		case vl1.VerbRendezvous:
-			r, err := vl1.DecodeRendezvous(p)
-			if err != nil || r.Peer != c.Root.Address {
-				c.Fatalf("RENDEZVOUS with %v at %v, %v", r.Peer, r.Endpoint, err)
-			}
-			c.rendezvous++
-			cmp.Or(c.forged, c).sendTo(r.Endpoint, c.Packet(vl1.VerbEcho))
-		case vl1.VerbPushDirectPaths:
-			c.redirects = append(c.redirects, c.push(p))
+			c.nearEchoed = time.Now()
 		}
+		c.sendTo(from, vl1.AppendOKEcho(c.Packet(vl1.VerbOK), p.ID(), p.Payload()))
+	case vl1.VerbHello:
+		c.sendTo(from, vl1.AppendOKHello(c.Packet(vl1.VerbOK), p.ID(), &vl1.OKHello{Protocol: 12, Major: 1, Minor: 14, Revision: 1}))
+	case vl1.VerbRendezvous:
+		r, err := vl1.DecodeRendezvous(p)
+		if err != nil || r.Peer != c.Root.Address {
+			c.Fatalf("RENDEZVOUS with %v at %v, %v", r.Peer, r.Endpoint, err)
+		}
+		c.rendezvous++
+		cmp.Or(c.forged, c).sendTo(r.Endpoint, c.Packet(vl1.VerbEcho))
+	case vl1.VerbPushDirectPaths:
+		c.redirects = append(c.redirects, c.push(p))
 	}
 }
 

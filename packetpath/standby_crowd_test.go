@@ -44,8 +44,7 @@ func (n *node) messagesFromMembers() uint64 { return n.Root.Stats().Counters[pac
 
 func TestAStandbyNeedsNoReminder(t *testing.T) {
 	withStandbys(t, 100, func(l *lab) {
-		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-		l.behindNAT(c.addr)
+		c := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
 		c.liveWithPulse(time.Minute)
 		before := l.nodes[0].messagesFromMembers() + l.nodes[1].messagesFromMembers()
 		c.liveWithPulse(8 * time.Minute)
@@ -71,8 +70,7 @@ func TestAStandbyIsAskedAgain(t *testing.T) {
 	for name, lose := range tests {
 		t.Run(name, func(t *testing.T) {
 			withStandbys(t, 100, func(l *lab) {
-				c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-				l.behindNAT(c.addr)
+				c := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
 				c.liveWithPulse(time.Minute)
 				lose(l, c)
 				c.liveWithPulse(2 * time.Minute)
@@ -87,8 +85,7 @@ func TestAStandbyIsAskedAgain(t *testing.T) {
 // In a large failover, the turn of a client may come minutes after the death of its member.
 func TestAStandbyWaitsForALateFailover(t *testing.T) {
 	withStandbys(t, 100, func(l *lab) {
-		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-		l.behindNAT(c.addr)
+		c := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
 		c.liveWithPulse(time.Minute)
 		l.stopRescues()
 		l.nodes[0].Stop()
@@ -105,8 +102,7 @@ func TestAStandbyWaitsForALateFailover(t *testing.T) {
 
 func TestAStandbyOutlastsAnUpgrade(t *testing.T) {
 	withStandbys(t, 100, func(l *lab) {
-		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-		l.behindNAT(c.addr)
+		c := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
 		c.liveWithPulse(time.Minute)
 		var export bytes.Buffer
 		standby, start := l.nodes[1], make(chan struct{})
@@ -135,8 +131,7 @@ func TestAStandbyOutlastsAnUpgrade(t *testing.T) {
 func TestAFullMemberIsAStandbyAndStaysOpen(t *testing.T) {
 	withStandbys(t, 2, func(l *lab) {
 		own := started(l.clientAt(1, 1, "192.0.2.1:40000"))
-		c, second := started(l.clientAt(0, 2, "192.0.2.7:40000")), started(l.clientAt(0, 3, "192.0.2.8:40000"))
-		l.behindNAT(c.addr)
+		c, second := startedBehindNAT(l.clientAt(0, 2, "192.0.2.7:40000")), started(l.clientAt(0, 3, "192.0.2.8:40000"))
 		liveTogether(time.Minute, own, c, second)
 		late := started(l.clientAt(1, 4, "192.0.2.2:40000"))
 		liveTogether(time.Minute, own, c, second, late)

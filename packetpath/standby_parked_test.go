@@ -15,8 +15,7 @@ import (
 func withParkedStandby(t *testing.T, f func(*lab, *probedClient)) {
 	t.Helper()
 	withStandbys(t, 100, func(l *lab) {
-		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-		l.behindNAT(c.addr)
+		c := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
 		c.liveWithPulse(2 * time.Minute)
 		if !l.nodes[1].hasOnlyParkedStandby() {
 			t.Fatal("the standby is not parked")

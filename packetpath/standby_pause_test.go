@@ -12,7 +12,11 @@ import (
 func (c *probedClient) liveWithPulseEvery(period time.Duration, minutes int) {
 	for range time.Duration(minutes) * time.Minute / period {
 		c.sendPulse()
-		c.live(period)
+		for next := time.Now().Add(period); time.Now().Before(next); { // live may take 2 s more, and the period tells the mode
+			if b, from := c.datagramBefore(next); b != nil {
+				c.handle(b, from)
+			}
+		}
 	}
 }
 
@@ -35,8 +39,9 @@ func TestThePauseOfAStandbyFollowsTheClientAndItsNAT(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			withStandbys(t, 100, func(l *lab) {
 				l.Apply(&fsm.Set{Key: "feature_level", Value: c.level})
-				device := started(l.clientAt(0, 1, "192.0.2.7:40000"))
-				l.behindNATFor(device.addr, c.natStaysOpen)
+				behindNAT := l.clientAt(0, 1, "192.0.2.7:40000")
+				l.behindNATFor(behindNAT.addr, c.natStaysOpen)
+				device := started(behindNAT)
 				device.liveWithPulseEvery(c.before, 5)
 				device.liveWithPulseEvery(c.keepalive, 5)
 

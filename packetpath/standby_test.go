@@ -16,6 +16,12 @@ import (
 // behindNAT admits packets to the address only from endpoints that it sent to in the last 30 s.
 func (l *lab) behindNAT(a netip.AddrPort) { l.behindNATFor(a, 30*time.Second) }
 
+// startedBehindNAT starts a client whose NAT sees all its packets. The first seconds may open it for a standby.
+func startedBehindNAT(c *client) *probedClient {
+	c.behindNAT(c.addr)
+	return started(c)
+}
+
 func (l *lab) behindNATFor(a netip.AddrPort, staysOpen time.Duration) {
 	var mu sync.Mutex // guards open
 	open := map[netip.AddrPort]time.Time{}
