@@ -17,6 +17,7 @@ import (
 
 	"filippo.io/age"
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
 	"github.com/rootd/rootd/cmd/internal/lab/stored"
@@ -341,8 +342,14 @@ func (w *world) finalizeAndKill(after time.Duration) {
 		if len(now.Documents) != want {
 			w.Errorf("%s has %d documents at feature level %d, want %d", h.name, len(now.Documents), now.Feature(), want)
 		}
-		if changed := records.Compare(before, now, 0); changed.Len() > 0 {
+		isUpstream := func(d admin.RecordDiff) bool { return d.Collection == records.ForeignPlanet.Name }
+		if changed := slices.DeleteFunc(records.Compare(before, now, 0).Listed, isUpstream); len(changed) > 0 {
 			w.Errorf("%s has other records at feature level %d: %+v", h.name, now.Feature(), changed)
+		}
+		anySpeaker := cmpopts.IgnoreFields(records.Upstream{}, "Speaker") // the role leaves a member that is killed
+		upstreamIn := func(s *fsm.State) *records.Upstream { return records.ForeignPlanet.Read(records.In(s)) }
+		if diff := cmp.Diff(upstreamIn(before), upstreamIn(now), anySpeaker); diff != "" {
+			w.Errorf("%s has another upstream at feature level %d (-before +now):\n%s", h.name, now.Feature(), diff)
 		}
 	}
 
@@ -353,6 +360,7 @@ func (w *world) finalizeAndKill(after time.Duration) {
 	time.Sleep(after)
 	leader.kill()
 	w.leader()
+	time.Sleep(10 * time.Second) // so that the others see the death, and take its roles
 	leader.start()
 	w.settle()
 	w.logEvent("feature level after the leader's death: %d", w.leader().Cluster.View().State().Feature())
