@@ -112,6 +112,9 @@ func (g *Prober) Worlds(ctx context.Context, root vl1.Identity, at netip.AddrPor
 		if len(worlds) > 0 {
 			return worlds, nil
 		}
+		if ctx.Err() != nil { // the next try would set a new deadline
+			break
+		}
 	}
 	return nil, ctx.Err()
 }

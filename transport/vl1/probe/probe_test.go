@@ -2,9 +2,14 @@ package probe_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/rootd/rootd/transport/join"
 	"github.com/rootd/rootd/transport/vl1"
@@ -41,6 +46,28 @@ func TestWorlds(t *testing.T) {
 	if err != nil || !bytes.Equal(got, worlds) {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
+}
+
+// A member that stops waits for this call.
+func TestWorldsEndsWithItsContext(t *testing.T) {
+	self, err := join.NewProbeIdentity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		go func() { _, _ = io.Copy(io.Discard, far) }()
+		p := probe.New(func(netip.AddrPort) (net.Conn, error) { return near, nil })
+		p.UseIdentity(self)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+
+		began := time.Now()
+		_, err := p.Worlds(ctx, self.Identity, netip.MustParseAddrPort("192.0.2.1:9993"), &vl1.World{})
+		if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took != time.Second {
+			t.Errorf("%v after %v, want the error of the context after 1s", err, took)
+		}
+	})
 }
 
 // serveWorlds answers one client until the connection is closed.
