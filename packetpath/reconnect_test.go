@@ -16,12 +16,21 @@ import (
 // restart stops the member and starts it again in a new epoch. The member then contacts its former peers.
 func (n *node) restart(known ...packetpath.KnownPeer) {
 	n.Helper()
+	n.startAgain()
+	n.reconnect(known)
+}
+
+func (n *node) startAgain() {
+	n.Helper()
 	n.Stop()
 	n.Start(nil, n.connect)
 	n.Announce()
 	if n.ID == 1 {
 		n.lab.root = n.Root
 	}
+}
+
+func (n *node) reconnect(known []packetpath.KnownPeer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -52,6 +61,27 @@ func TestSilentClientIsBackAfterARestart(t *testing.T) {
 		}
 		if n := l.count(packetpath.KnownQueued); n != 0 {
 			t.Errorf("%d key agreements for the answers", n)
+		}
+	})
+}
+
+// Another root may relay a packet of the client before the member is up.
+func TestClientWithOnlyARelayedPacketIsGreeted(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		c := l.client(1, "192.0.2.7:40000").attach()
+		l.nodes[0].startAgain()
+		relayed := c.Packet(vl1.VerbNop)
+		relayed.SetHops(1)
+		c.from("198.51.100.1:9993").send(relayed)
+		synctest.Wait()
+		if _, hasSession := l.root.Peer(c.ID.Address); !hasSession {
+			t.Fatal("the relayed packet has left no session")
+		}
+
+		l.nodes[0].reconnect(nil)
+		c.silence()
+		if !c.served() {
+			t.Error("the client is not served two seconds after the restart")
 		}
 	})
 }

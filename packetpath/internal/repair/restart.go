@@ -43,13 +43,13 @@ func (w *Worker) Reconnect(ctx context.Context, known []KnownPeer) (answered int
 	state := w.View.State()
 	most := pace.Reconnect.Highest() * (KnownPeersReturnIn / timing.Second)
 	found := recentlySeen(ctx, state, state.Seconds(), most, func(rec *table.Record) (lost, bool) {
-		return lostFrom(rec, f), servedBefore(state, rec, w.Member) && w.Sessions.Get(rec.Address) == nil
+		return lostFrom(rec, f), servedBefore(state, rec, w.Member) && !w.reaches(rec.Address)
 	})
 	for i := range known {
 		var rec table.Record
 		device := known[i].Identity.Address
 		isLogged := state.Peer(device, &rec) && (rec.V4.IsValid() || rec.V6.IsValid()) // that record is newer
-		if !isLogged && f.known[device] == nil && len(known[i].Endpoints) > 0 && w.Sessions.Get(device) == nil {
+		if !isLogged && f.known[device] == nil && len(known[i].Endpoints) > 0 && !w.reaches(device) {
 			f.known[device] = &known[i]
 			found = append(found, lost{device: device, of: f, seen: math.MaxUint32})
 		}
@@ -69,6 +69,12 @@ func (w *Worker) Reconnect(ctx context.Context, known []KnownPeer) (answered int
 		return report.Arrived, ctx.Err()
 	}
 	return report.Arrived, nil
+}
+
+// reaches reports whether this member has a path to a device. A packet that another root has relayed leaves a session without one.
+func (w *Worker) reaches(device vl1.Address) bool {
+	s := w.Sessions.Get(device)
+	return s != nil && s.Route(w.Now) != nil
 }
 
 // servedBefore reports whether this member was the last one to serve a peer. Failover contacts the peers of a restored cluster.
