@@ -250,23 +250,45 @@ func (s *Session) newPath(from Origin) *Path {
 	return p
 }
 
-// worst returns the index of the path to replace: unconfirmed paths first, then the one that was silent for longest. Paths that relays use
-// are never replaced. It is called with mu held.
+// worst returns the index of the path to replace: of those with the lowest value, the one that was silent for longest. Paths that relays
+// use are never replaced. It is called with mu held.
 func (s *Session) worst(now int64) int {
-	worst, score := 0, int64(-1)
+	worst, lowest, longest := 0, inUse+1, int64(0)
 	for i, p := range s.paths {
 		if p == s.V4.Load() || p == s.V6.Load() {
 			continue
 		}
-		silent := now - p.Heard.Load()
-		if !p.Confirmed.Load() {
-			silent += 1 << 40
-		}
-		if silent > score {
-			worst, score = i, silent
+		silence := now - p.Heard.Load()
+		if value := s.valueOf(p, silence); value < lowest || (value == lowest && silence > longest) {
+			worst, lowest, longest = i, value, silence
 		}
 	}
 	return worst
+}
+
+// pathValue orders the paths of a full session, the lowest first.
+type pathValue int
+
+// A path whose answer may be on the way outranks an idle one. Otherwise new paths that come together would replace each other, and none
+// would ever be confirmed.
+const (
+	neverAnswered pathValue = iota
+	idle
+	challenged
+	inUse
+)
+
+func (s *Session) valueOf(p *Path, silence int64) pathValue {
+	isConfirmed := p.Confirmed.Load()
+	switch {
+	case !isConfirmed && silence > ProvedFor:
+		return neverAnswered
+	case !isConfirmed:
+		return challenged
+	case silence > PathStale && p != s.Main[Family(p.Addr.Addr())].Load():
+		return idle
+	}
+	return inUse
 }
 
 // Confirm handles the answer to the ECHO with an ID. It returns the round trip in ms, or 0 if there was no such ECHO, and whether the path
