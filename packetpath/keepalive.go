@@ -27,6 +27,7 @@ func (w *worker) handleKeepalive(s *session.Session, at *session.Path, root vl1.
 	if s.Recovery.IsSlow() != wasSlow {
 		s.Stood.Set(0) // the next message to its standby is due, because the pause depends on the mode
 	}
+	w.repairs.WatchKeepalives(s)
 	if !at.Confirmed.Load() || s.IsProbe() {
 		return false
 	}

@@ -28,7 +28,7 @@ type Record struct {
 
 const (
 	flagIPv6    = 1 << iota // the family of its last keepalive
-	flagRegular             // it sends keepalives, and not those of low-bandwidth mode
+	flagRegular             // it sends keepalives, and they may be those of an ordinary client
 	flagSlow                // it sends those of low-bandwidth mode
 	flagWatched             // the [Timer] has its next keepalive
 	flagAwaited             // its [State] waits for an answer
@@ -61,9 +61,10 @@ func (r *Record) NoteKeepalive(v6 bool, now int64) {
 	since := r.SinceKeepalive(now)
 	r.keepalive.Store(uint32(now))
 	r.set(flagIPv6, v6)
-	isSlow := isSlowTick(since) || (r.has(flagSlow) && isSlowTick(since/2)) // a HELLO has taken the place of one, or one was lost
+	wasSlow := r.has(flagSlow)
+	isSlow := isSlowTick(since) || (wasSlow && isSlowTick(since/2)) // a HELLO has taken the place of one, or one was lost
 	r.set(flagSlow, isSlow)
-	r.set(flagRegular, !isSlow)
+	r.set(flagRegular, !isSlow || !wasSlow) // an ordinary client that was elsewhere for five ticks has one such pause, too
 }
 
 func isSlowTick(since int64) bool {
@@ -127,9 +128,16 @@ func (r *Record) NoteHello(now int64) (hasRestarted bool) {
 
 // hadJustCome reports whether the first keepalive after a HELLO or a call was still to come at a time. Only that shows where it relays.
 func (r *Record) hadJustCome(ms int64) bool {
-	isJust := func(since int64) bool { return since >= 0 && since < 2*timing.KeepaliveOverdue } // one may be lost
 	return isJust(ms-r.HelloMs()) || isJust(r.SinceCalled(ms))
 }
+
+// AwaitsFirstKeepalive reports whether the device has just been called, and has sent no keepalive since.
+func (r *Record) AwaitsFirstKeepalive(now int64) bool {
+	return isJust(r.SinceCalled(now)) && r.SinceKeepalive(now) > r.SinceCalled(now)
+}
+
+// isJust reports whether a time is too short for two keepalives. One may be lost.
+func isJust(since int64) bool { return since >= 0 && since < 2*timing.KeepaliveOverdue }
 
 // HelloMs returns the time of the last HELLO without a cause.
 func (r *Record) HelloMs() int64 { return int64(r.hello.Load()) * timing.Second }

@@ -23,6 +23,31 @@ func TestSinceKeepalive(t *testing.T) {
 	}
 }
 
+func TestWhatThePausesBetweenKeepalivesShow(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		pauses              []int64 // s
+		isSlow, expectsNext bool
+	}{
+		{"an ordinary client", []int64{5, 5}, false, true},
+		{"it may have been elsewhere for five ticks", []int64{5, 25}, true, true},
+		{"it was", []int64{5, 25, 5}, false, true},
+		{"low-bandwidth mode", []int64{25, 25}, true, false},
+		{"one of its keepalives is lost", []int64{25, 25, 50}, true, false},
+	} {
+		var r Record
+		now := int64(start)
+		r.NoteKeepalive(false, now)
+		for _, pause := range c.pauses {
+			now += pause * 1000
+			r.NoteKeepalive(false, now)
+		}
+		if r.IsSlow() != c.isSlow || r.ExpectsKeepalive(now) != c.expectsNext {
+			t.Errorf("%s: slow is %t, the next is expected: %t", c.name, r.IsSlow(), r.ExpectsKeepalive(now))
+		}
+	}
+}
+
 func TestWhichHelloIsARestart(t *testing.T) {
 	for since, want := range map[time.Duration]bool{
 		0:                       false, // from another socket

@@ -25,11 +25,29 @@ const (
 
 // Visit does what is due for a session in each round of the maintenance loop.
 func (w *Worker) Visit(s *session.Session) {
+	w.awaitFirstKeepalive(s)
+	w.review(s)
+	w.reopenNAT(s)
+}
+
+// WatchKeepalives follows a keepalive. From the first one on, the loop notices when one is overdue.
+func (w *Worker) WatchKeepalives(s *session.Session) {
 	if s.Recovery.ExpectsKeepalive(w.Now) && s.Settled() && w.TestsPaths() && s.Recovery.SetWatched(true) {
 		w.add(recovery.Prompt, task{device: s.ID.Address, job: watchKeepalives})
 	}
-	w.review(s)
-	w.reopenNAT(s)
+}
+
+// awaitFirstKeepalive tests the paths of a device with both families that has just been called here. Its keepalives may go into a family
+// that is broken, while relays use the other one and notice nothing.
+func (w *Worker) awaitFirstKeepalive(s *session.Session) {
+	if !s.Recovery.AwaitsFirstKeepalive(w.Now) || w.MemberOf(s.ID.Address, false) == 0 || w.MemberOf(s.ID.Address, true) == 0 {
+		return
+	}
+	for _, v6 := range [2]bool{false, true} {
+		if w.AttachedHere(s, v6) {
+			w.DoubtIfIdle(s, v6)
+		}
+	}
 }
 
 // review compares a device with the failures, and has it reset if it is owed that and answers.
