@@ -59,6 +59,9 @@ const (
 	otherMemberFirst = 1500 * timing.Millisecond
 	// pinEvery lets two pins follow a redirect through another root, which may be 350 ms late and brings the dead path back.
 	pinEvery = 300 * timing.Millisecond
+	// withdrawsWithin is the time after the arrival of a device in which a member that is cut off may still answer it. That keeps the
+	// old path alive through the first reset. Pins remove the path; a device that cannot get them yet needs a second reset.
+	withdrawsWithin = 2 * timing.Second
 	// SettleFor is the time until the log certainly shows a device that has arrived.
 	SettleFor = 5 * timing.Second
 )
@@ -119,6 +122,7 @@ type search struct {
 	plan         Plan
 	tried, pins  int
 	owesRedirect bool // its try has had no way or no room for it
+	isResetAgain bool // because its pins have had no room
 
 	sinceMs, calledMs, redirectedMs int64
 	arrivedMs, pinMs                int64
@@ -245,7 +249,11 @@ func (s *search) pin(w *Whereabouts, hasTurn bool, o *Orders, now int64) (orders
 		return 0
 	case !w.IsLogged, w.PushRoom == 0, isFirst && w.PushRoom < fsm.RescuePins:
 		o.lookAt(now + max(pinEvery, waited/8))
-		return 0
+		if !w.IsLogged || !isFirst || s.isResetAgain || waited < withdrawsWithin {
+			return 0
+		}
+		s.isResetAgain = true
+		return OweReset
 	case now < s.pinMs, isFirst && !hasTurn:
 		s.wait(s.pinMs, o, now)
 		return 0

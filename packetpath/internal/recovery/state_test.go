@@ -113,6 +113,12 @@ func TestStep(t *testing.T) {
 			"0 reset, 40 arrived, 41 pin, 341 pin, 641 pin, 941 record, 1000 done",
 		},
 		{
+			"it would follow no pin, and its former member may have answered the first reset",
+			Facts{Line: usable, Where: Whereabouts{HasPath: true, IsLogged: true, PushRoom: 2}},
+			[]moment{strand, at(40, answersHellos), at(60, isLoggedHere)},
+			"0 reset, 40 arrived, 1000 done, 2200 owe",
+		},
+		{
 			"it ignores the offer", withStandby,
 			[]moment{strand},
 			"0 reset, 1000 again, 1500 redirect, 2000 again, 3000 fail",
