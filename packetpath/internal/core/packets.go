@@ -59,7 +59,7 @@ func (w *Worker) ChallengePacket(s *session.Session) vl1.Packet {
 	return vl1.AppendWhois(w.Packet(s.ID.Address, vl1.VerbWhois), w.Self.Address)
 }
 
-// EchoAsRelayed sends an ECHO with hops 1, from which the peer does not learn a path.
+// EchoAsRelayed sends an ECHO with hops 1, from which the peer does not learn a path. So it may also go to a peer that is away.
 func (w *Worker) EchoAsRelayed(s *session.Session, at *session.Path) {
 	p := w.ChallengePacket(s)
 	if !w.Afford(at, p) {
@@ -68,7 +68,7 @@ func (w *Worker) EchoAsRelayed(s *session.Session, at *session.Path) {
 	p.SetHops(1)
 	at.EarlierID.Store(at.EchoID.Load())
 	at.Earlier.Store(at.Echoed.Swap(w.Now))
-	at.EchoID.Store(w.Seal(at.Origin, s, p))
+	at.EchoID.Store(w.SealWith(at.Origin, &s.Key, w.SuiteFor(s), p))
 }
 
 // ChallengeWithHello sends a HELLO whose answer confirms the path, like the answer to an ECHO.

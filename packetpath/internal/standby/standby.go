@@ -330,7 +330,6 @@ func (w *Worker) KeepOpen(s *session.Session) {
 		if isOnline && !isAwaited && w.Pacer.Take(pace.Standbys, 1, w.Now) { // no peer may be able to reach this member
 			w.askToOpen(s, sb)
 		}
-	case s.Away(at.Addr.Addr(), w.Now): // an ECHO from here could bring it back
 	case at.Missed.Load() >= standbyMaxMissed && !w.isOnlyWay(s):
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
