@@ -249,11 +249,7 @@ func (s *search) pin(w *Whereabouts, hasTurn bool, o *Orders, now int64) (orders
 		return 0
 	case !w.IsLogged, w.PushRoom == 0, isFirst && w.PushRoom < fsm.RescuePins:
 		o.lookAt(now + max(pinEvery, waited/8))
-		if !w.IsLogged || !isFirst || s.isResetAgain || waited < withdrawsWithin {
-			return 0
-		}
-		s.isResetAgain = true
-		return OweReset
+		return s.resetInPlaceOfPins(w, waited)
 	case now < s.pinMs, isFirst && !hasTurn:
 		s.wait(s.pinMs, o, now)
 		return 0
@@ -269,6 +265,16 @@ func (s *search) pin(w *Whereabouts, hasTurn bool, o *Orders, now int64) (orders
 	}
 	o.lookAt(s.pinMs)
 	return orders
+}
+
+// resetInPlaceOfPins orders one further reset for a device that would follow no pin, after [withdrawsWithin].
+func (s *search) resetInPlaceOfPins(w *Whereabouts, waited int64) SearchOrders {
+	lacksRoom := w.IsLogged && s.pins == 0
+	if !lacksRoom || s.isResetAgain || waited < withdrawsWithin {
+		return 0
+	}
+	s.isResetAgain = true
+	return OweReset
 }
 
 func (s *search) record(w *Whereabouts, o *Orders, now int64) SearchOrders {
