@@ -359,8 +359,10 @@ func (w *world) finalizeAndKill(after time.Duration) {
 	w.ending.Go(func() { _, _ = dying.Cluster.Propose(w.Context(), finalize) }) // it may be lost
 	time.Sleep(after)
 	leader.kill()
-	w.leader()
-	time.Sleep(10 * time.Second) // so that the others see the death, and take its roles
+	w.until("the killed leader is down, and no speaker", time.Minute, func() bool {
+		state, killed := w.leader().Cluster.View().State(), dying.Cluster.ID()
+		return state.StatusOf(killed) == fsm.StatusDown && records.ForeignPlanet.Read(records.In(state)).Speaker != killed
+	})
 	leader.start()
 	w.settle()
 	w.logEvent("feature level after the leader's death: %d", w.leader().Cluster.View().State().Feature())
