@@ -386,11 +386,13 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f session.PeerFami
 	case core.KindStandbyReady, core.KindStandbyEnded:
 		w.standbys.Note(from, f.Peer, kind == core.KindStandbyReady)
 
-	case core.KindPartnersWanted:
+	case core.KindPartnersWanted, core.KindTurned:
 		if s := w.Sessions.Get(f.Peer); s != nil {
 			w.SendPartners(from, s)
 			w.sendDirectPaths(from, s)
-			w.repairs.NoteLeft(s, f.V6)
+			if kind == core.KindPartnersWanted {
+				w.repairs.NoteLeft(s, f.V6)
+			}
 		}
 	case core.KindKnock:
 		w.repairs.TakeSign(recovery.Sign{Device: f.Peer, Reason: recovery.PathBroken, IsIPv6: f.V6})

@@ -106,23 +106,32 @@ func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
 
 // A client may restart without a HELLO to the member that knows its partners. One that has only fallen silent has no new endpoints yet.
 func TestPartnersAreResetWhenADeviceReturnsElsewhere(t *testing.T) {
-	for _, returns := range []bool{false, true} {
-		inSteeredLab(t, func(l *steeredLab) {
-			device, partner := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000")).client
-			device.raw(frame(device.client, partner, 0))
-			device.reports()
-			device.liveWithPulse(15 * time.Second)
-			if returns {
+	for _, c := range []struct {
+		name, level  string
+		elsewhere    func(*probedClient)
+		hasRestarted bool
+	}{
+		{"it falls silent", "8", func(*probedClient) { time.Sleep(10 * time.Second) }, false},
+		{"it sends only keepalives", "8", func(d *probedClient) { d.liveWithPulse(10 * time.Second) }, false},
+		{"the same, while a member may be of level 7", "7", func(d *probedClient) { d.liveWithPulse(10 * time.Second) }, true},
+		{"it begins with a HELLO", "8", func(d *probedClient) { started(d.client).liveWithPulse(10 * time.Second) }, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inSteeredLab(t, func(l *steeredLab) {
+				l.Apply(&fsm.Set{Key: "feature_level", Value: c.level})
+				device, partner := started(l.clientAt(0, 1, "192.0.2.7:40000")), started(l.clientAt(0, 2, "192.0.2.8:40000")).client
+				device.raw(frame(device.client, partner, 0))
+				device.reports()
+				device.liveWithPulse(15 * time.Second)
 				device.at = l.nodes[1]
-				started(device.client).liveWithPulse(10 * time.Second)
-			} else {
-				time.Sleep(10 * time.Second)
-			}
-			isForRestart := func(r admin.Reset) bool { return r.Reason == "peer_restarted" }
-			resets := l.root.Resets(partner.ID.Address)
-			if slices.ContainsFunc(resets, isForRestart) != returns || (!returns && len(resets) > 0) {
-				t.Errorf("the device returns: %t; its partner has the resets %v", returns, resets)
-			}
+				c.elsewhere(device)
+
+				isForRestart := func(r admin.Reset) bool { return r.Reason == "peer_restarted" }
+				resets := l.root.Resets(partner.ID.Address)
+				if slices.ContainsFunc(resets, isForRestart) != c.hasRestarted || (!c.hasRestarted && len(resets) > 0) {
+					t.Errorf("its partner has the resets %v; want one for a restart: %t", resets, c.hasRestarted)
+				}
+			})
 		})
 	}
 }

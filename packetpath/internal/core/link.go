@@ -38,6 +38,7 @@ type LinkSender interface {
 //	again      peer 5 | family: like standby, but the peer has roamed; the answer is always ready
 //	partners   peer 5 | partners, 5 each
 //	wanted     peer 5 | family: your peer has come here by itself; the answers are partners and direct
+//	turned     peer 5 | family: like wanted, but it has sent no HELLO, so it has not restarted; from feature level 8 on
 //	direct     peer 5 | its endpoints before it came through the TCP relay of another root
 //	upstream   see packetpath.Upstream.FromMember
 //	knock      peer 5 | family: this member has lost the peer; reset it on your path, or on that of its standby; below feature level 7
@@ -85,7 +86,11 @@ const (
 	// Feature level 7 also sends 31, which asks a standby to end. It may go on.
 
 	KindStandbyLongPause byte = 32
+	KindTurned           byte = 33
 )
+
+// LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause] and [KindTurned].
+const LatestKindsLevel = 8
 
 // Flags of [KindIntroduce].
 const (

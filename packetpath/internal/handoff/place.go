@@ -6,6 +6,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 )
 
 // toSteer is a peer that sent something in this batch.
@@ -64,11 +65,8 @@ func (w *Worker) Place(s *session.Session, at *session.Path, due bool) {
 	member, attached := state.AttachedIn(&words, at.IsIPv6())
 	switch {
 	case !attached:
-		if last, _ := words.Attached(at.IsIPv6()); last != 0 && s.Settled() {
-			s.Claimed.Set(w.Now)
-			if last != w.Member {
-				s.Recovery.NoteFormer(last)
-			}
+		if last, _ := words.Attached(at.IsIPv6()); last != 0 && last != w.Member && s.Settled() {
+			s.Recovery.NoteFormer(last)
 		}
 		w.take(s, at)
 	case member == w.Member:
@@ -220,11 +218,20 @@ func (w *Worker) take(s *session.Session, at *session.Path) {
 // takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
 func (w *Worker) takeFrom(member table.MemberID, s *session.Session, at *session.Path) {
 	if s.Claimed.Since(w.Now) > session.StampPrecision {
-		w.NotifyAbout(member, core.KindPartnersWanted, s.FamilyOf(at))
+		w.NotifyAbout(member, w.kindOfArrival(at), s.FamilyOf(at))
 	}
 	s.Recovery.NoteFormer(member)
 	s.Claimed.Set(w.Now)
 	w.take(s, at)
+}
+
+// kindOfArrival returns the message that tells the former member of a client whether that may have restarted. A start begins with a HELLO.
+func (w *Worker) kindOfArrival(at *session.Path) byte {
+	hasSentHello := w.Now-at.Answered.Load() < timing.KeepaliveOverdue
+	if hasSentHello || w.View.State().Feature() < core.LatestKindsLevel {
+		return core.KindPartnersWanted
+	}
+	return core.KindTurned
 }
 
 // prove reports whether the peer has just proved that it receives on a path. If not, prove sends an ECHO, and the answer makes this member

@@ -102,8 +102,7 @@ func (w *Worker) wasHereBefore(s *session.Session, v6 bool) bool {
 // NoteLeft handles the message that a client has come to another member by itself. It sends a HELLO to any member when it starts.
 func (w *Worker) NoteLeft(s *session.Session, v6 bool) {
 	at := s.Family(v6).Load()
-	wasJustTaken := s.Claimed.Since(w.Now) < 2*timing.Tick // it goes back to the member that gets its keepalives
-	if at != nil && !wasJustTaken && !s.Leaves(at, w.Now) && w.TestsPaths() && s.Recovery.NoteHello(w.Now) {
+	if at != nil && !s.Leaves(at, w.Now) && w.TestsPaths() && s.Recovery.NoteHello(w.Now) {
 		w.announce(recovery.PeerRestarted, s)
 	}
 }

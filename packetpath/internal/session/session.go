@@ -45,7 +45,7 @@ type Session struct {
 
 	Request atomic.Uint64 // packet ID of its last request; 0: used for a planet
 	Nudged  stamp         // last time that it was made to send a request
-	Claimed stamp         // last claim, or the last time that this member took a settled client, which needs none, without a handoff
+	Claimed stamp         // last claim, or the last time that this member took a settled client, which needs none, from another one
 
 	Hellos        limiter.Bucket
 	Whois         limiter.Bucket

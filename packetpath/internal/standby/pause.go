@@ -9,12 +9,9 @@ import (
 // The ECHOs of a standby would be half of all packets of a client in low-bandwidth mode. Most NATs stay open for a minute or more. So the
 // standby of such a client doubles its pause, until the NAT has closed once.
 
-// longPauseLevel is the first feature level whose members read [core.KindStandbyLongPause].
-const longPauseLevel = 8
-
 // requestFor returns the kind of message that asks the standby of a peer.
 func requestFor(s *session.Session, state *fsm.State, now int64) byte {
-	if s.Recovery.IsSlow() && state.Feature() >= longPauseLevel && mayPauseLong(s, now) {
+	if s.Recovery.IsSlow() && state.Feature() >= core.LatestKindsLevel && mayPauseLong(s, now) {
 		return core.KindStandbyLongPause
 	}
 	return core.KindStandby

@@ -13,6 +13,8 @@ import (
 // seen. Clients keep such paths for four minutes.
 func TestUsersFollowARestartedGateway(t *testing.T) {
 	const within = 20 * time.Second // twice the promise, because the machine may be busy
+	// The members call their devices after a start, and take a HELLO for the answer until then: see the limit restart-when-hello-is-due.
+	const callsEnd = 5 * time.Second
 	(&office{ownPorts: true}).run(t, func(o *office) {
 		reach := "ping -n -c 1 -W 1 " + printerIP
 		o.ctl(fmt.Sprintf(`network set home --yes --remove-route "%s through pi2"`, officeLAN))
@@ -27,6 +29,7 @@ func TestUsersFollowARestartedGateway(t *testing.T) {
 		o.awaitVoters()
 		o.awaitState("pi1", admin.GatewayUp, admin.GatewayBack)
 		o.reachPrinter()
+		time.Sleep(callsEnd)
 
 		o.killClient(o.pi1)
 		// Linux forgets the mappings of an address that is removed.

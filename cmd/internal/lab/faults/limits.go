@@ -104,7 +104,8 @@ func Limits() []Limit {
 			applies: (*outage).followsLoss, adds: 10 * time.Second,
 		},
 		{
-			Name: "restart-when-hello-is-due", Situation: "a client restarts when its regular HELLO is due, or within 2 s after it",
+			Name:      "restart-when-hello-is-due",
+			Situation: "a client restarts when its regular HELLO is due, or within 2 s after that, a redirect or an offer",
 			Effect: "its member does not notice the restart. Its partners may use a dead direct path for 19 s, or for four minutes if " +
 				"its router has restarted, too",
 			applies: (*outage).followsRestartAtHello, measure: (*outage).whileDirectPathsAreDead,
