@@ -16,6 +16,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/gateway"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -43,6 +44,8 @@ type deliveryModel struct {
 	*office
 	rnd  *rand.Rand
 	loss atomic.Int32 // percent, for users
+	// hasLooked passes a value to a goroutine that waits, each time that the model has read the gateways from the leader.
+	hasLooked chan struct{}
 
 	mu            sync.Mutex // guards the following
 	mtu           uint64
@@ -50,7 +53,7 @@ type deliveryModel struct {
 	switched      map[netip.Prefix][]time.Time
 	failures      []time.Time             // at which a spare gateway has failed or returned, or the last one has failed
 	routingEvents []time.Time             // switches, and changes in the health of a gateway
-	moves         map[*laptop][]time.Time // to another member
+	moves         map[*laptop][]time.Time // to another member, by the model or in the log
 	causes        []*pushCause
 	pushes        []*configPush
 	arrivals      []arrival
@@ -64,7 +67,7 @@ func newDeliveryModel(o *office) *deliveryModel {
 		office: o, rnd: rand.New(rand.NewPCG(o.seed, 69)), mtu: vl2.DefaultMTU,
 		via:      map[netip.Prefix]netip.Addr{officeSubnet.Target: {}, behindGateways: o.addressOf(o.pi1)},
 		switched: map[netip.Prefix][]time.Time{}, lostAnswers: map[*laptop][]time.Time{}, heldMTU: map[*laptop]uint64{},
-		moves: map[*laptop][]time.Time{},
+		moves: map[*laptop][]time.Time{}, hasLooked: make(chan struct{}),
 	}
 	losses := rand.New(rand.NewPCG(o.seed, 70))
 	o.dropAlso(func(from, to netip.Addr) bool {
@@ -81,6 +84,7 @@ func newDeliveryModel(o *office) *deliveryModel {
 		u.mu.Unlock()
 	}
 	o.ending.Go(func() { m.followGateways(o.ctx) })
+	o.ending.Go(func() { m.followAttachments(o.ctx) })
 	return m
 }
 
@@ -149,7 +153,47 @@ func (m *deliveryModel) followGateways(ctx context.Context) {
 				lastHealth = health
 			}
 		}
+		select {
+		case m.hasLooked <- struct{}{}:
+		default:
+		}
 	}
+}
+
+// followAttachments notes the moves that the members make by themselves, as when a standby takes a device whose packets are lost.
+func (m *deliveryModel) followAttachments(ctx context.Context) {
+	last := map[*laptop]table.MemberID{}
+	for wait.For(ctx, modelLag) {
+		state := m.stateOfLeader()
+		for _, u := range m.users {
+			var rec table.Record
+			if state == nil || !state.PeerKeyless(u.id.Address, &rec) {
+				continue
+			}
+			member, isAttached := state.Attached(&rec, false)
+			if isAttached && member != last[u] {
+				m.noteMove(u, "is logged at "+state.MemberName(member))
+				last[u] = member
+			}
+		}
+	}
+}
+
+// stateOfLeader returns nil while no member leads.
+func (m *deliveryModel) stateOfLeader() *fsm.State {
+	for _, h := range m.hosts {
+		if running := h.running(); running != nil && running.Cluster.IsLeader() {
+			return running.Cluster.View().State()
+		}
+	}
+	return nil
+}
+
+func (m *deliveryModel) noteMove(u *laptop, what string) {
+	m.note(fmt.Sprint("device ", u.n, " ", what))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.moves[u] = append(m.moves[u], time.Now())
 }
 
 // arrival is a configuration that a device has got.
@@ -247,10 +291,7 @@ func (m *deliveryModel) step() {
 	case 5, 6:
 		m.restart(h)
 	case 7, 8, 9:
-		m.note(fmt.Sprint("device ", u.n, " moves to ", h.name))
-		m.mu.Lock()
-		m.moves[u] = append(m.moves[u], time.Now())
-		m.mu.Unlock()
+		m.noteMove(u, "moves to "+h.name)
 		u.use(h)
 	case 10:
 		m.loss.Store([]int32{0, 0, 10, 30}[m.rnd.IntN(4)])
@@ -274,6 +315,7 @@ func (m *deliveryModel) restart(h *host) {
 		g.use(other)
 	}
 	time.Sleep(time.Second)
+	<-m.hasLooked // what a leader has found out since the last look would stay unknown until the next one is elected
 	h.kill()
 	time.Sleep(time.Duration(m.rnd.IntN(70)) * time.Second)
 	h.start()
