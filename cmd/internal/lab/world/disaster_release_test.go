@@ -14,6 +14,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing/synctest"
 
 	"github.com/rootd/rootd/cmd/internal/backup/drill"
@@ -21,6 +22,10 @@ import (
 )
 
 var worldReleases = flag.String("world.releases", "", "directories of releases, with commas: TestDisasters tries their rootctl")
+
+// oneHistoryForks is held by a history that starts processes. Until its exec, a child has the locks of all open files. A member of
+// another history would find its log in use, and would not wait long enough, because its time is virtual.
+var oneHistoryForks sync.Mutex
 
 // givesUpData matches the advice to go on without later changes.
 var givesUpData = regexp.MustCompile(`lose what came after it`)

@@ -73,6 +73,10 @@ func TestDisasters(t *testing.T) {
 	for seed := *worldSeed; seed < *worldSeed+uint64(histories); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			inEmptyWorld(t, seed, func(w *world) {
+				if *worldReleases != "" {
+					oneHistoryForks.Lock()
+					defer oneHistoryForks.Unlock()
+				}
 				d := newDisasters(w)
 				d.run()
 				mu.Lock()
