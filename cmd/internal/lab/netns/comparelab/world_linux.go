@@ -93,8 +93,13 @@ func runWorld(ctx context.Context, o *options) error {
 	if err := internet.EnterLab(ctx); err != nil {
 		return err
 	}
+	// The goroutines of a world outlive this function, and fail the process if their context ends. So only an interrupt may end it.
+	untilInterrupt, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	stopFollowing := context.AfterFunc(ctx, interrupt)
+	defer stopFollowing()
+
 	s := &o.situations[0]
-	w := &world{options: o, layout: s.layout, ctx: ctx}
+	w := &world{options: o, layout: s.layout, ctx: untilInterrupt}
 	w.build()
 	w.startRoot()
 	s.run(w)
