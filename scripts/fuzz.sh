@@ -16,8 +16,9 @@ output=$scratch/output
 
 # run_target DIRECTORY TARGET
 # The test program is kept, so that Go links it once for all targets of a package. make lint runs vet.
+# Fuzzing compiles all packages once more, which takes longer than the short runs. Without inlining it takes half the time.
 run_target() {
-  "$GO" test -vet=off -ldflags '-s -w' -o "$scratch/fuzz.test" \
+  "$GO" test -vet=off -gcflags 'all=-dwarf=false -l' -ldflags '-s -w' -o "$scratch/fuzz.test" \
     -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -parallel "$workers" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
 }
 
