@@ -13,8 +13,6 @@ import (
 // seen. Clients keep such paths for four minutes.
 func TestUsersFollowARestartedGateway(t *testing.T) {
 	const within = 20 * time.Second // twice the promise, because the machine may be busy
-	// The members call their devices after a start, and take a HELLO for the answer until then: see the limit restart-when-hello-is-due.
-	const callsEnd = 5 * time.Second
 	(&office{ownPorts: true}).run(t, func(o *office) {
 		reach := "ping -n -c 1 -W 1 " + printerIP
 		o.ctl(fmt.Sprintf(`network set home --yes --remove-route "%s through pi2"`, officeLAN))
@@ -29,7 +27,8 @@ func TestUsersFollowARestartedGateway(t *testing.T) {
 		o.awaitVoters()
 		o.awaitState("pi1", admin.GatewayUp, admin.GatewayBack)
 		o.reachPrinter()
-		time.Sleep(callsEnd)
+		// These pings outlast the calls of the members. A restart right after a call is the limit restart-when-hello-is-due.
+		o.laptop.until("ping -n -c 6 -W 1 %s", printerIP)
 
 		o.killClient(o.pi1)
 		// Linux forgets the mappings of an address that is removed.
