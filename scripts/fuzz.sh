@@ -16,7 +16,7 @@ output=$scratch/output
 
 # run_target DIRECTORY TARGET
 # The test program is kept, so that Go links it once for all targets of a package. make lint runs vet.
-# Fuzzing compiles all packages once more, which takes longer than the short runs. Without inlining it takes half the time.
+# Fuzzing compiles all packages once more, which takes longer than the short runs. Inlining would make it longer still.
 run_target() {
   "$GO" test -vet=off -gcflags 'all=-dwarf=false -l' -ldflags '-s -w' -o "$scratch/fuzz.test" \
     -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -parallel "$workers" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"

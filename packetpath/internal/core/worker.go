@@ -31,7 +31,7 @@ type Worker struct {
 	// GuestRate is how many bytes per second are relayed to a guest, see [fsm.State.Guest]; 0: as many as to others.
 	GuestRate float64
 	Budget    int // bytes that may go back to the sender of the current packet while its path is not confirmed
-	// SendsToLeaving is set for the handoff manager, which alone may send to peers that are away.
+	// SendsToLeaving is set for the handoff manager, which alone may call [Worker.Seal] for peers that are away.
 	SendsToLeaving bool
 
 	Link    *BundlingSender // nil: the root has no other members

@@ -23,7 +23,7 @@ const (
 	offerTimeout = 5_000  // ms to wait until the log accepts an intent
 	offerAgain   = 2_000  // ms between two proposals of the result of a handoff
 	targetSlow   = 3_000  // ms for the peer to arrive at the target
-	quietFor     = 30_000 // ms after the redirect in which the peer gets no packets from here
+	quietFor     = 30_000 // ms after the redirect in which nothing is sent that could bring the peer back
 	freshAgain   = 250    // ms between two checks of a peer that has just sent something
 	freshFor     = 5_000  // ms for which it is checked
 	behindFor    = 1_500  // ms by which this view may be behind that of another member
@@ -60,7 +60,7 @@ type phase uint8
 const (
 	offered phase = iota // proposed to the log
 	sent                 // redirected; the target has not reported it yet
-	gone                 // the target has the peer; this member sends it nothing for a while
+	gone                 // the target has the peer; for a while, this member sends nothing that could bring it back
 	back                 // taken back: self-redirects remove the path to the target from the client
 	cutOff               // gone, but this member has lost the others, and has offered itself
 	level                // self-redirects raise the priority of the path

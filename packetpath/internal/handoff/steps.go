@@ -143,7 +143,7 @@ func (c *Manager) sent(state *fsm.State, m *move, rec *table.Record) (over bool)
 	return false
 }
 
-// gone sends nothing to the peer for a while, and takes it back if the target fails.
+// gone leaves the peer to the target for a while, and takes it back if the target fails.
 func (c *Manager) gone(state *fsm.State, m *move, rec *table.Record) (over bool) {
 	l := m.leaving()
 	id, ok := state.Attached(rec, m.v6)

@@ -21,7 +21,7 @@ func (s *Session) Leaves(at *Path, now int64) bool {
 	return s.Away(at.Addr.Addr(), now) || s.Leaving[Family(at.Addr.Addr())].To.Load() != 0
 }
 
-// Away reports whether a peer is moving or has just moved in a family. Any packet from here would make it come back.
+// Away reports whether a peer is moving or has just moved in a family. A packet from here with hops 0 would make it come back.
 func (s *Session) Away(a netip.Addr, now int64) bool { return now < s.Leaving[Family(a)].Until.Load() }
 
 // ConsiderSoon brings the next decision about the peer forward, to the next visit of the maintenance loop or the one after it.
