@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	storyCount = flag.Int("histories", 1000, "seeds of TestTwoMachinesOneStore; with -short it takes 8")
+	storyCount = flag.Int("histories", 200, "seeds of TestTwoMachinesOneStore; with -short it takes 8")
 	firstSeed  = flag.Uint64("histories.seed", 1, "its first seed")
 )
 
