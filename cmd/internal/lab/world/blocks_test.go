@@ -3,7 +3,6 @@ package world
 import (
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"testing"
 	"time"
@@ -141,27 +140,10 @@ func (l *lan) addAbsent(n int) (block []network.DeviceChange) {
 	return block
 }
 
-// setLossOfAll loses a share of all datagrams, but at most two of each device within [heardFor]. A revocation is sent three times, and no
-// server can keep a deadline if all copies are lost.
 func (b *blockTrial) setLossOfAll(share float64) {
-	e := b.earth
-	lastTwo := map[netip.Addr][2]time.Time{} // the earth's mutex guards it
-	e.setFirewall(func(from, to netip.AddrPort, betweenMembers bool) bool {
-		isLost := from.Addr() != to.Addr() && e.rnd.Float64() < share
-		if !isLost || betweenMembers {
-			return isLost
-		}
-		device := to.Addr()
-		if e.places[device].member {
-			device = from.Addr()
-		}
-		losses := lastTwo[device]
-		if time.Since(losses[0]) <= heardFor {
-			return false
-		}
-		lastTwo[device] = [2]time.Time{losses[1], time.Now()}
-		return true
-	})
+	b.earth.mu.Lock()
+	defer b.earth.mu.Unlock()
+	b.earth.bad = share
 }
 
 // setOff makes a device neither send nor receive.
