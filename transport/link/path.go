@@ -39,8 +39,9 @@ type path struct {
 
 	works     bool
 	mark      uint32 // sequence when works changed
-	recovered uint32 // sequence of the last probe of the last failure
 	changedAt int64  // link's clock at that time
+	recovered uint32 // sequence of the last probe of the last failure
+	resumedAt int64  // link's clock at the first echo after it
 	breaks    int    // how often the path broke with less than steadyTime in between
 
 	size     int   // of an IP packet that is known to arrive, if proven
@@ -117,9 +118,20 @@ func (p *path) echo(sequence uint32, sent, now int64) {
 	}
 	if history := p.history(); p.echoAt == 0 || history.Failed(lostProbes, mostProbes) && int(behind) < history.Missed() {
 		p.recovered = sequence - 1 // the probes before were lost to a failure, and say nothing about the line
+		if p.echoAt != 0 && p.echoAt <= sent {
+			p.resumedAt = now
+		}
 	}
 	p.answered |= 1 << behind
 	p.echoAt = now
+	// A member that was paused answers late. That delay would pass for jitter, and the next failure would be noticed seconds later.
+	if sent >= p.resumedAt {
+		p.addTrip(rtt, now)
+	}
+}
+
+// addTrip adds a measured round trip. The path is locked.
+func (p *path) addTrip(rtt time.Duration, now int64) {
 	if p.srtt == 0 {
 		p.srtt, p.mdev = rtt, rtt/2
 	} else {
