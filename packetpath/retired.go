@@ -7,6 +7,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
+	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
@@ -78,6 +79,25 @@ func (c *Retirement) Step(present, retired []netip.AddrPort) map[netip.AddrPort]
 		}
 	}
 	return staying
+}
+
+// ResetUsersOf tells other members which of their clients were lately heard at endpoints that this member has just closed. A [Retirement]
+// moves only the clients of this member, but the others may relay here, too.
+func (r *Root) ResetUsersOf(closed, present []netip.AddrPort) {
+	c := r.NewRetirement()
+	w, all := c.w, slices.Concat(present, closed)
+	w.begin()
+	defer w.end()
+	for shard := range session.Shards {
+		w.Sessions.Each(shard, func(s *session.Session) {
+			for _, v6 := range [2]bool{false, true} {
+				old, _ := c.retiredPath(s, v6, all, len(present))
+				if member := w.MemberOf(s.ID.Address, v6); old != nil && member != 0 && member != w.Member {
+					w.repairs.PassOn(member, recovery.EndpointClosed, s.ID.Address)
+				}
+			}
+		})
+	}
 }
 
 // visit takes the next step for each family of a client, and returns the number of steps. all has the present endpoints first.

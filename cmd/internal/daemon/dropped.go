@@ -78,6 +78,7 @@ func (m *member) closeDropped(ctx context.Context) error {
 	for _, s := range d.sockets {
 		_ = s.Close()
 	}
+	m.root.ResetUsersOf(d.endpoints, m.cluster.Endpoints())
 	m.log.Info("dropped endpoints are closed", "address", addresses(d.endpoints))
 	return nil
 }
