@@ -159,6 +159,12 @@ type item struct {
 	isFirst bool
 }
 
+// needsSmallPacket reports whether bulk work must not make the packet longer than one datagram, which would multiply the risk of its loss.
+// The last copy is an exception: [ledger.forgetSome] repeats it each minute, in one packet with the bulk work whose turn it is.
+func (it item) needsSmallPacket() bool {
+	return it.rank() == rankSingle && it.ledger.copiesOf(it.slot) < allCopies-1
+}
+
 // pass adds the revocations of one kind to a packet, for as long as the packet has fewer than upTo.
 type pass struct {
 	rank    rank
@@ -233,6 +239,9 @@ func (b *outbox) isSilent() bool { return b.unanswered >= silentAfter }
 func (b *outbox) nextPacket() (packet []item) {
 	b.ledgers = slices.DeleteFunc(b.ledgers, func(l *ledger) bool { return l.list == nil })
 	for _, p := range passes {
+		if p.rank != rankSingle && slices.ContainsFunc(packet, item.needsSmallPacket) {
+			p.upTo = min(p.upTo, smallPacket)
+		}
 		for _, l := range b.ledgers {
 			packet = l.fill(packet, p)
 		}

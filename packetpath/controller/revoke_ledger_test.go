@@ -66,6 +66,20 @@ func TestSingleRevocationIsSentThreeTimes(t *testing.T) {
 	}
 }
 
+func TestBulkWorkDoesNotFragmentASingleRevocation(t *testing.T) {
+	const laptop = 1
+	s := shutOut{}
+	s.revokeRange(100, 1000, someTimeMS, all(running))
+	d := newListener(s[1])
+	d.listen(10_000)
+	s.revokeRange(laptop, 1, d.nowMS, all(running))
+	d.largest = 0
+	d.listen(2 * revokeEvery)
+	if len(d.got[laptop]) != 2 || d.largest > smallPacket {
+		t.Errorf("sent after %v ms, with up to %d revocations in a packet; want twice, in one datagram", d.got[laptop], d.largest)
+	}
+}
+
 func TestRestartedDeviceGetsAllRevocations(t *testing.T) {
 	const laptop, guests = 1, 1000
 	s := shutOut{}
