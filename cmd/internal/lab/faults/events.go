@@ -116,13 +116,13 @@ func saysHello(d *Device) func() bool {
 	}
 }
 
-// leavesAddress holds when a machine has sent from another IPv4 address. One that is switched off or uses IPv6 may send nothing there for
-// minutes, so then it is enough that the old address is silent.
+// leavesAddress holds when a machine has sent from another IPv4 address. One that is switched off, uses IPv6 or lacks its only relay may
+// send nothing there for minutes, so then it is enough that the old address is silent.
 func (t *Trial) leavesAddress(m *Machine) func() bool {
 	t.Lock()
 	defer t.Unlock()
 	old, since := m.traces.source, time.Now().Add(inFlight)
-	maySendNothing := m.device != nil && (m.device.State.Down || m.device.IPv6 != nil)
+	maySendNothing := m.device != nil && (m.device.State.Down || m.device.IPv6 != nil || t.World.LacksRelay(m.name))
 	return func() bool { return m.traces.source != old || (maySendNothing && !m.traces.lastIPv4.After(since)) }
 }
 

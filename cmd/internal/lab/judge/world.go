@@ -85,6 +85,12 @@ func (w *World) MustNotReach(a, b string) bool {
 	return w.Devices[a].ShutOut && w.HearsController(b) || w.Devices[b].ShutOut && w.HearsController(a)
 }
 
+// LacksRelay reports whether a device has no UDP, and cannot connect to its TCP relay. It then sends no data at all.
+func (w *World) LacksRelay(device string) bool {
+	d := w.Devices[device]
+	return d.NoUDP && (d.Relay == "" || !w.reaches(device, d.Relay))
+}
+
 // roots returns the members in a device's planet that it can reach.
 func (w *World) roots(device string) (names []string) {
 	for _, cluster := range w.Devices[device].Roots {
