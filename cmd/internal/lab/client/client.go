@@ -24,11 +24,11 @@
 //
 // # What is left out
 //
-// A Client has no rules or ARP in virtual networks, and checks no signatures. Without [Options.Private], it trusts any
+// A Client has no rules in virtual networks, and checks no signatures. Without [Options.Private], it trusts any
 // frame of a network that both sides have joined.
 //
 // The model also has no bonding, moons, or memory-hard validation of other identities. A real client
-// accepts an OK for about 8,000 packet IDs; the model accepts one for its last 64 requests.
+// accepts an OK for about 8,000 packet IDs; the model accepts one for its last 64 requests, and 8 more for each other device it knows.
 package client
 
 import (
@@ -50,6 +50,8 @@ type Env struct {
 	// Deliver takes the payload of a frame of a network that the client is in. data is valid until Deliver returns.
 	// May be nil.
 	Deliver func(c *Client, from vl1.Address, hops uint8, data []byte)
+	// DeliverMulticast is the same for a multicast. May be nil.
+	DeliverMulticast func(c *Client, from vl1.Address, data []byte)
 	// Notice receives the events of a client. May be nil.
 	Notice func(c *Client, n Notice)
 	// Trace sees each packet that a client sends or accepts, in the clear. May be nil.
@@ -106,6 +108,9 @@ type Options struct {
 	Saved *Saved
 	// Agreed are keys that were computed beforehand, so that a load test does not measure its own key agreements.
 	Agreed []AgreedKey
+	// SkipsAgreements does the same for peers that cannot be known beforehand: it makes their keys from the two public keys. Only other
+	// clients with this option understand it. It also sends them no AES, whose keys the model derives for each packet.
+	SkipsAgreements bool
 }
 
 // AgreedKey is the key that a client shares with a peer.
@@ -149,12 +154,12 @@ type Client struct {
 
 	id       *vl1.SecretIdentity
 	agreed   []AgreedKey
+	skips    bool // see Options.SkipsAgreements
 	jitter   int64
 	planet   *vl1.World
 	paths    []*path
 	skipped  []vl1.Address
-	asked    [replies]uint32 // upper halves of the packet IDs we expect an OK for
-	askedAt  uint8
+	asked    []uint32 // upper halves of the packet IDs we expect an OK for, the oldest first
 	whois    []whoisEntry
 	surfaces []surface
 	frags    *vl1.Assembler // created when the first fragment arrives
@@ -162,7 +167,8 @@ type Client struct {
 	answer   Answer
 }
 
-const replies = 64
+// A reset sends an ECHO on each path of each peer, and the client must still expect the answers of its roots.
+const replies, repliesOfAPeer = 64, 8
 
 // Stats count what a client did.
 type Stats struct {
@@ -184,7 +190,7 @@ func New(o Options) (*Client, error) {
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
 		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces, agreed: o.Agreed,
-		lowBandwidth: o.LowBandwidth, local: o.Local,
+		lowBandwidth: o.LowBandwidth, local: o.Local, skips: o.SkipsAgreements,
 	}
 	if o.Subscribes {
 		c.subscribed = &subscriptions{ipv4: make([]uint32, len(o.Networks))}
@@ -326,6 +332,9 @@ func (c *Client) cleanUp(now int64) {
 	c.recent = nil
 	c.paths = slices.DeleteFunc(c.paths, func(p *path) bool { return p.refs <= 0 })
 	c.surfaces = slices.DeleteFunc(c.surfaces, func(s surface) bool { return now-s.at >= surfaceMemory })
+	if c.joined != nil {
+		c.joined.forgetGroups(now)
+	}
 }
 
 // path returns the path for a socket and an endpoint, and creates it if needed.
@@ -357,8 +366,14 @@ func (c *Client) keyFor(id vl1.Identity) (vl1.Key, error) {
 			return a.Key, nil
 		}
 	}
+	if c.skips && !c.isServer(id.Address) {
+		return madeUpKey(&c.id.Key, &id.Key), nil
+	}
 	return c.id.Agree(&id.Key)
 }
+
+// Knows reports whether the client has the identity of another node.
+func (c *Client) Knows(a vl1.Address) bool { return c.peer(a) != nil }
 
 // addPeer returns the peer with an identity, and adds it if needed. It returns nil for the client itself and for an invalid key.
 func (c *Client) addPeer(id vl1.Identity) *peer {

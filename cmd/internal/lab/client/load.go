@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
-// This file has the shortcuts of the load generator: repeated frames, prefetching, and peers without a WHOIS.
+// This file has the shortcuts of the load generator: repeated frames, prefetching, and peers without a WHOIS or a key agreement.
 //
 // Repeated frames save CPU time. A root does not read what it relays, so it has the same work with them as with new frames. With
 // [Options.Repeats], a client keeps the last encrypted frame to each peer, and [Client.Repeat] sends it again on the current path. The
@@ -71,6 +73,19 @@ func sameButHops(p, q vl1.Packet) bool {
 	const flags = 18 // the byte that holds the hops
 	return len(p) == len(q) && p[flags]-p.Hops() == q[flags]-q.Hops() &&
 		bytes.Equal(p[:flags], q[:flags]) && bytes.Equal(p[flags+1:], q[flags+1:])
+}
+
+// isServer reports whether a node is a root or a controller of the client.
+func (c *Client) isServer(a vl1.Address) bool {
+	return c.rootEntry(a) != nil || slices.ContainsFunc(c.networks, func(id uint64) bool { return vl2.NetworkID(id).Controller() == a })
+}
+
+// madeUpKey returns the key of two clients with [Options.SkipsAgreements].
+func madeUpKey(a, b *vl1.PublicKey) (key vl1.Key) {
+	for i := range key {
+		key[i] = a[i] + b[i]
+	}
+	return key
 }
 
 // WarmSteps is the number of steps of [Client.Warm].

@@ -37,13 +37,26 @@ type groupMember struct {
 
 // SendMulticast sends a frame to the members of a group, up to the limit of the network. It does nothing without a configuration.
 func (c *Client) SendMulticast(e *Env, mac [6]byte, etherType uint16, data []byte) {
+	c.sendToGroup(e, vl1.Group{MAC: mac}, etherType, data)
+}
+
+// SendARP broadcasts an ARP request for IPv4. It goes only to the group of the address that it asks for (Switch::onLocalEthernet).
+func (c *Client) SendARP(e *Env, request []byte) {
+	const etherTypeARP, targetAt = 0x0806, 24
+	c.sendToGroup(e, vl1.Group{MAC: broadcast(), ADI: binary.BigEndian.Uint32(request[targetAt:])}, etherTypeARP, request)
+}
+
+func broadcast() [6]byte { return [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} }
+
+func (c *Client) sendToGroup(e *Env, id vl1.Group, etherType uint16, data []byte) {
 	j := c.joined
 	if j == nil || j.multicastLimit == 0 {
 		return
 	}
-	g := j.group(vl1.Group{Network: uint64(j.network), MAC: mac})
+	id.Network = uint64(j.network)
+	g := j.group(id)
 	if g == nil {
-		g = &group{Group: vl1.Group{Network: uint64(j.network), MAC: mac}}
+		g = &group{Group: id}
 		j.groups = append(j.groups, g)
 	}
 	g.members = slices.DeleteFunc(g.members, func(m groupMember) bool { return e.Now-m.named >= memberLasts })
@@ -67,6 +80,11 @@ func (j *joined) group(id vl1.Group) *group {
 		return j.groups[i]
 	}
 	return nil
+}
+
+// forgetGroups drops the groups whose members have all expired.
+func (j *joined) forgetGroups(now int64) {
+	j.groups = slices.DeleteFunc(j.groups, func(g *group) bool { return now-g.sentAt >= multicastWaits+memberLasts })
 }
 
 // gather asks the best root and the controller for members. A root that is both is asked twice.
@@ -110,13 +128,17 @@ func (c *Client) onGathered(e *Env, body []byte) {
 	}
 }
 
-// onMulticast takes a multicast of a peer whose certificate the client accepts. Its payload is of no interest.
+// onMulticast takes a multicast of a peer whose certificate the client accepts. It reads only the format that the model sends.
 func (c *Client) onMulticast(e *Env, p *path, r *peer, pkt vl1.Packet) {
 	if c.joined != nil {
 		if !c.admitsFrame(e, p, r, pkt) {
 			return
 		}
 		r.lastTrusted = e.Now
+		const payloadAt = 8 + 1 + 6 + 4 + 2 // after the network, the flags, the group and the EtherType
+		if body := pkt.Payload(); e.DeliverMulticast != nil && len(body) >= payloadAt {
+			e.DeliverMulticast(c, pkt.Source(), body[payloadAt:])
+		}
 	}
 	c.heard(e, p, r, pkt.Hops(), vl1.VerbMulticastFrame)
 }

@@ -24,7 +24,7 @@ func (c *Client) announce(e *Env) {
 		}
 		pkt := c.begin(e, r.addr, vl1.VerbMulticastLike)
 		for _, net := range c.networks {
-			pkt = vl1.AppendMulticastLike(pkt, vl1.Group{Network: net, MAC: [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}})
+			pkt = vl1.AppendMulticastLike(pkt, vl1.Group{Network: net, MAC: broadcast()})
 		}
 		c.send(e, pkt, false)
 	}

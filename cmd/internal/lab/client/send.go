@@ -16,7 +16,7 @@ func (c *Client) begin(e *Env, dst vl1.Address, v vl1.Verb) vl1.Packet {
 }
 
 func (c *Client) suite(r *peer) vl1.Suite {
-	if c.fam.AES && r.proto >= 12 {
+	if c.fam.AES && r.proto >= 12 && (r.root || !c.skips) {
 		return vl1.SuiteAES
 	}
 	return vl1.SuiteSalsa
@@ -73,12 +73,17 @@ func (c *Client) seal(pkt vl1.Packet, r *peer, expect bool) {
 // expect makes an OK for the packet ID acceptable. Real clients remember the upper half of several thousand IDs; the model remembers only
 // the latest.
 func (c *Client) expect(id uint64) {
-	c.asked[c.askedAt%replies] = uint32(id >> 32)
-	c.askedAt++
+	kept := replies + repliesOfAPeer*max(0, len(c.peers)-len(c.planet.Roots))
+	c.asked = append(c.asked[max(0, len(c.asked)+1-kept):], uint32(id>>32))
 }
 
 func (c *Client) expected(id uint64) bool {
-	return slices.Contains(c.asked[:], uint32(id>>32))
+	for _, asked := range slices.Backward(c.asked) {
+		if asked == uint32(id>>32) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *Client) hello(e *Env, r *peer, s Socket, to netip.AddrPort) {

@@ -58,14 +58,21 @@ func (c *Client) groups(net vl2.NetworkID, ipv4 uint32) [GroupsPerNetwork]vl1.Gr
 		ipv4 = uint32(c.addr) | 1<<31
 	}
 	id, mac := uint64(net), net.MAC(c.addr)
-	broadcast := [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
 	return [...]vl1.Group{
 		{Network: id, MAC: [6]byte{0x01, 0x00, 0x5e, 0, 0, 1}},                // all IPv4 hosts
 		{Network: id, MAC: [6]byte{0x33, 0x33, 0, 0, 0, 1}},                   // all IPv6 nodes
 		{Network: id, MAC: [6]byte{0x33, 0x33, 0xff, mac[3], mac[4], mac[5]}}, // neighbour discovery for the link-local address
-		{Network: id, MAC: broadcast},
-		{Network: id, MAC: broadcast, ADI: ipv4}, // ARP
+		{Network: id, MAC: broadcast()},
+		{Network: id, MAC: broadcast(), ADI: ipv4}, // ARP
 	}
+}
+
+// IPv4 returns the address of a client with [Options.Subscribes] in its first network, or 0 until it has subscribed to its group.
+func (c *Client) IPv4() uint32 {
+	if c.subscribed.next == 0 {
+		return 0
+	}
+	return c.subscribed.ipv4[0]
 }
 
 // takeAddress reads the first IPv4 address of a configuration. A real client subscribes to the group of a new address within 5 s

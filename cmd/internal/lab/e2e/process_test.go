@@ -67,6 +67,7 @@ func TestProcess(t *testing.T) {
 	t.Run("refuses", b.refuses)
 	t.Run("second on the same directory", b.second)
 	t.Run("kill under load", b.killUnderLoad)
+	t.Run("mesh of a swarm", b.meshOfASwarm)
 	t.Run("kill at any moment of the first start", b.killDuringFirstStart)
 	t.Run("restart", b.restart)
 	t.Run("new planet", b.newPlanet)

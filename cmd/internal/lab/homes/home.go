@@ -18,7 +18,7 @@ type HomeOptions struct {
 
 	// Beside is a home whose LAN and IPv4 NAT this one shares. nil: it has its own.
 	Beside *Home
-	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do. A crowd has no peers, and saves that.
+	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do. An idle crowd has no peers, and saves that.
 	PushesLocal bool
 	// RelayBacksOff is for a relay whose kernel doubles the pause between two retransmissions without a limit.
 	RelayBacksOff bool
@@ -27,6 +27,8 @@ type HomeOptions struct {
 	Notice  func(client.Notice)
 	Trace   func(isSent bool, at netip.AddrPort, p vl1.Packet)
 	Leaves  func(from netip.AddrPort) // is called before a datagram leaves the router
+
+	DeliverMulticast func(c *client.Client, e *client.Env, from vl1.Address, frame []byte)
 }
 
 // Router has a NAT for each address family. [Homes.Add] gives both their addresses, unless the first has some.

@@ -53,7 +53,7 @@ func Start(ctx context.Context, o Options) *Homes {
 	hs.shuffled = slices.Clone(hs.ascending)
 	hs.random.Shuffle(ports, func(i, j int) { hs.shuffled[i], hs.shuffled[j] = hs.shuffled[j], hs.shuffled[i] })
 	hs.env.Send, hs.env.Deliver, hs.env.Notice, hs.env.Trace = hs.send, hs.deliver, hs.notice, hs.trace
-	hs.env.Tunnels = tunnels{hs}
+	hs.env.DeliverMulticast, hs.env.Tunnels = hs.deliverMulticast, tunnels{hs}
 	hs.schedule.begin()
 	hs.ctx, hs.stop = context.WithCancel(ctx)
 	hs.ending.Go(func() { hs.schedule.run(hs.ctx, hs.handle) })
@@ -148,6 +148,12 @@ func (hs *Homes) send(c *client.Client, from client.Socket, to netip.AddrPort, t
 func (hs *Homes) deliver(c *client.Client, from vl1.Address, hops uint8, data []byte) {
 	if deliver := hs.all[c.Label()].o.Deliver; deliver != nil {
 		deliver(c, &hs.env, from, hops, data)
+	}
+}
+
+func (hs *Homes) deliverMulticast(c *client.Client, from vl1.Address, data []byte) {
+	if deliver := hs.all[c.Label()].o.DeliverMulticast; deliver != nil {
+		deliver(c, &hs.env, from, data)
 	}
 }
 

@@ -15,26 +15,28 @@ import (
 
 func TestWrongUsage(t *testing.T) {
 	for line, want := range map[string]string{
-		"7":                             `"7" is not a flag`,
-		"-seeds x":                      "not a number or a range",
-		"-o yaml":                       "must be table or json",
-		"-jobs 0":                       "at least 1",
-		"-seeds 1-2 -shrink":            "need one seed",
-		"-shrink -twice":                "-shrink excludes",
-		"-test TestCalm -crowd 5":       "-test excludes",
-		"-faults kill,flood":            `no fault "flood"`,
-		"-faults upstream-new-address":  "only the lab and its story have",
-		"-count 3 -keep 4":              "from 1 to 3",
-		"-keep one":                     "not the number of a fault",
-		"-crowd 2000001":                "from 0 to 2000000",
-		"-in-networks NaN":              "from 0 to 1",
-		"-cores 0":                      "above 0",
-		"-wait 5s":                      "at least 12s",
-		"-half-cores":                   "needs -events",
-		"-events all":                   "needs a -crowd",
-		"-events all -crowd 9 -count 2": "-events excludes",
-		"-events flood -crowd 9":        `no event "flood"`,
-		"-events join,join -crowd 9":    "join twice",
+		"7":                              `"7" is not a flag`,
+		"-seeds x":                       "not a number or a range",
+		"-o yaml":                        "must be table or json",
+		"-jobs 0":                        "at least 1",
+		"-seeds 1-2 -shrink":             "need one seed",
+		"-shrink -twice":                 "-shrink excludes",
+		"-test TestCalm -crowd 5":        "-test excludes",
+		"-faults kill,flood":             `no fault "flood"`,
+		"-faults upstream-new-address":   "only the lab and its story have",
+		"-count 3 -keep 4":               "from 1 to 3",
+		"-keep one":                      "not the number of a fault",
+		"-crowd 2000001":                 "from 0 to 2000000",
+		"-in-networks NaN":               "from 0 to 1",
+		"-cores 0":                       "above 0",
+		"-wait 5s":                       "at least 12s",
+		"-half-cores":                    "needs -events",
+		"-mesh 15s":                      "needs -events",
+		"-events all -crowd 9 -mesh 1ms": "whole seconds",
+		"-events all":                    "needs a -crowd",
+		"-events all -crowd 9 -count 2":  "-events excludes",
+		"-events flood -crowd 9":         `no event "flood"`,
+		"-events join,join -crowd 9":     "join twice",
 	} {
 		_, err := run(t.Context(), strings.Fields(line), io.Discard, io.Discard)
 		if !errors.Is(err, errUsage) || !strings.Contains(err.Error(), want) {
@@ -46,7 +48,7 @@ func TestWrongUsage(t *testing.T) {
 func TestCommandRepeatsTheScenario(t *testing.T) {
 	for _, line := range []string{
 		"", "-faults kill,stop -count 9 -keep 2,7 -wait 1m -users 3 -crowd 10 -in-networks 1 -cores 0.5",
-		"-events drain,join -crowd 9 -half-cores",
+		"-events drain,join -crowd 9 -half-cores -mesh 15s",
 	} {
 		want, err := parse(strings.Fields("-seeds 7 "+line), io.Discard)
 		if err != nil {

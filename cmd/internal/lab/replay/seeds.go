@@ -17,8 +17,8 @@ import (
 
 // collectorPace returns GOGC. A small world runs faster with few collections, and a crowd has no memory for that.
 func (o *options) collectorPace() int {
-	const fitsEasily = 100_000
-	if o.Crowd > fitsEasily {
+	const fitsEasily, fitsEasilyWithPeers = 100_000, 5_000
+	if o.Crowd > fitsEasily || (o.Mesh != 0 && o.Crowd > fitsEasilyWithPeers) {
 		return 50
 	}
 	return 300

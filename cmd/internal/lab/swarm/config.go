@@ -14,6 +14,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -36,6 +37,11 @@ example: 5,000 idle clients behind NATs in a network; how soon are they served a
 
 	rootswarm -planet planet -loopback -clients 5000 -nat port-restricted -frame-every 0 -join -join-every 1m \
 	          -network ID -warmup 1m -duration 1m -at "0s fail 127.0.0.2:9993 kill -9 PID" -max-lag 500ms
+
+example: 10,000 devices of a network, each with a new peer every 15 s. They must be authorized, and get addresses:
+
+	rootswarm -planet planet -loopback -clients 10000 -nat port-restricted -network ID -mesh 15s \
+	          -ramp 1m -warmup 30s -duration 1m -max-loss 0.001
 
 flags:
 `
@@ -72,6 +78,7 @@ type config struct {
 	active     int
 	network    uint64
 	configs    bool
+	mesh       time.Duration // between two requests of a client to a stranger; 0: there are none
 	join       bool
 	joinEvery  time.Duration
 	networkOf  func(client int) vl2.NetworkID // nil: network
@@ -134,6 +141,8 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.DurationVar(&c.joinEvery, "join-every", 10*time.Second,
 		"with -join: time between two requests for the configuration; real clients wait 1m")
 	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
+	fs.DurationVar(&c.mesh, "mesh", 0, "instead of sending frames, each client joins -network, and once in this `time` asks for a stranger by ARP\n"+
+		"and sends it a request. A request counts as a frame, and is received when its answer comes")
 	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")
 	fs.DurationVar(&c.duration, "duration", 0, "measure for this long; 0: until interrupted")
@@ -197,6 +206,8 @@ func (c *config) setNumbers(source, network string) (err error) {
 			"-ports %d: need %d (shards times sockets of a client) to %d", c.ports, c.shards*c.perNode, 250*c.shards),
 		check(c.poll >= 100*time.Microsecond && c.poll <= 20*time.Millisecond, "-poll %v: 100µs to 20ms", c.poll),
 		check(c.joinEvery >= time.Second, "-join-every %v: 1s at least", c.joinEvery),
+		check(c.mesh >= 0 && c.mesh%mesh.TickEvery == 0, "-mesh %v: give whole seconds, such as 15s", c.mesh),
+		check(c.mesh == 0 || (!c.configs && !c.join && c.bulk == 0), "-mesh excludes -configs, -join and -bulk"),
 		check(c.fresh >= 1, "-fresh %d: need at least 1", c.fresh),
 		check(c.frameSize >= frameMin && c.frameSize <= client.MaxFrame, "-frame-size %d: %d to %d", c.frameSize, frameMin, client.MaxFrame),
 		check(c.frameEvery >= 0 && c.warmup >= 0 && c.ramp >= 0 && c.duration >= 0, "-frame-every, -warmup, -ramp and -duration must not be negative"),

@@ -18,6 +18,7 @@ type Crowd struct {
 	Identities []*vl1.SecretIdentity
 	NetworkOf  func(client int) vl2.NetworkID // nil: they join none
 	Partners   bool                           // each sends a frame a minute to another one
+	Mesh       time.Duration                  // as the flag -mesh. The requests begin with [Swarm.Measure]
 	NATs       string                         // as the flag -nat
 	Ramp       time.Duration                  // over which their starts are spread
 }
@@ -27,7 +28,7 @@ func Start(ctx context.Context, c Crowd) (*Swarm, error) {
 	family, badFamily := client.FamilyByName("1.14")
 	cfg := &config{
 		planet: c.Planet, ownPlanet: c.OwnPlanet, clients: len(c.Identities), mix: []*client.Family{family}, ramp: c.Ramp,
-		join: c.NetworkOf != nil, networkOf: c.NetworkOf, joinEvery: time.Minute, renews: true,
+		mesh: c.Mesh, join: c.NetworkOf != nil && c.Mesh == 0, networkOf: c.NetworkOf, joinEvery: time.Minute, renews: true,
 		loopback: true, shards: 1, perNode: 2, poll: time.Millisecond, natTimeout: defaultNATTimeout, frameSize: frameMin, fresh: 1, bulkRate: 1,
 	}
 	if c.Partners {
@@ -40,6 +41,7 @@ func Start(ctx context.Context, c Crowd) (*Swarm, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.traffic.isHeld = true
 	s.start(ctx)
 	return s, nil
 }
@@ -59,7 +61,7 @@ type Status struct {
 	Clients      map[netip.AddrPort]int // the served ones, by the endpoint that they use
 
 	ToRoots, FromRoots Traffic
-	Redirects          uint64
+	Redirects, Resets  uint64
 	Overflowed         uint64        // see [Overload]
 	Lag                time.Duration // the longest since the last call
 }
@@ -74,7 +76,7 @@ func (s *Swarm) Status() Status {
 			} else {
 				status.Unserved++
 			}
-			if s.traffic.join && !m.configured {
+			if (s.traffic.join || s.traffic.isMesh) && !m.configured {
 				status.Unconfigured++
 			}
 		}
@@ -82,5 +84,6 @@ func (s *Swarm) Status() Status {
 	})
 	all := s.totals()
 	status.ToRoots, status.FromRoots, status.Redirects = all.toRoots, all.fromRoots, all.notices[client.Redirected]
+	status.Resets = all.notices[client.PathsReset]
 	return status
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -40,6 +41,8 @@ type flow struct {
 	size   int   // payload of a frame, bytes
 	asked  int64 // when its client asked for a configuration, ns since traffic.start; 0: it has been answered
 
+	isPassive bool // in a mesh, it only answers
+
 	arrivals arrivals // of the flow in the other direction
 }
 
@@ -66,13 +69,26 @@ type traffic struct {
 	start   time.Time
 	measure bool
 	stop    bool
+
+	isMesh bool // requests to strangers take the place of frames
+	isHeld bool // they begin only with [Swarm.Measure]
+
+	measureMs, measureEndMs int64 // those count that begin between these times
+}
+
+// inFlight returns how long the last frames may take.
+func (t *traffic) inFlight() time.Duration {
+	if t.isMesh {
+		return mesh.AnswerWithin
+	}
+	return time.Second
 }
 
 // plan computes how many frames of a member are due. It returns the time of the next call, in ms.
 func (s *shard) plan(m *member) (next int64) {
 	f := &m.flow
 	f.frames = 0
-	if s.traffic.stop || f.every == 0 {
+	if (s.traffic.stop && m.host == nil) || f.every == 0 {
 		return math.MaxInt64
 	}
 	now := float64(s.env.Now)
@@ -92,6 +108,10 @@ func (s *shard) plan(m *member) (next int64) {
 
 // drive sends the frames that were planned.
 func (s *shard) drive(m *member) {
+	if m.host != nil {
+		s.tickHost(m)
+		return
+	}
 	for f := &m.flow; f.frames > 0; f.frames-- {
 		if s.traffic.measure {
 			s.count.framesSent++
@@ -160,7 +180,11 @@ func (s *shard) make(m *member) {
 	}
 }
 
-func (s *shard) deliver(c *client.Client, _ vl1.Address, hops uint8, b []byte) {
+func (s *shard) deliver(c *client.Client, from vl1.Address, hops uint8, b []byte) {
+	if s.traffic.isMesh {
+		s.deliverToHost(c, from, hops, b)
+		return
+	}
 	if len(b) < frameMin || binary.BigEndian.Uint32(b) != frameMagic || b[4] == 0 {
 		return
 	}

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 )
 
 // An outage is the failure of some endpoints of the roots. It hits the clients whose relayed packets go to one of them at that moment.
@@ -23,6 +25,7 @@ type outage struct {
 	lastOld int64 // a later datagram from a failed endpoint shows that it is back
 	hit     []*member
 	lag     time.Duration
+	pairs   mesh.Tally
 }
 
 // pathAlive is the silence after which a client takes a path for dead, in ms.
@@ -38,14 +41,14 @@ func (m *member) route(now int64) (at netip.AddrPort, heard int64) {
 func (s *Swarm) Fail(endpoints []netip.AddrPort, fault func() error) error {
 	s.eachShard(func(sh *shard) { sh.beginOutage(endpoints) })
 	began := time.Now().UnixMilli() // after the search for the clients, which takes a while in a large swarm
-	s.eachShard(func(sh *shard) { sh.outage.began = began })
+	s.eachShard(func(sh *shard) { sh.outage.began, sh.outage.pairs.FromMs = began, began })
 	err := fault()
 	s.eachShard(func(sh *shard) { sh.outage.staged = true })
 	return err
 }
 
 func (s *shard) beginOutage(endpoints []netip.AddrPort) {
-	s.outage = &outage{failed: endpoints, began: math.MaxInt64, lastOld: math.MaxInt64}
+	s.outage = &outage{failed: endpoints, began: math.MaxInt64, lastOld: math.MaxInt64, pairs: mesh.Tally{FromMs: math.MaxInt64}}
 	for _, m := range s.members {
 		at, _ := m.route(s.env.Now)
 		m.isHit, m.servedAt = slices.Contains(endpoints, at), 0
@@ -84,12 +87,15 @@ type Recovery struct {
 	All  *float64 `json:"all_s"`
 
 	Lag float64 `json:"lag_s"` // the longest of the swarm since the failure
+
+	Pairs *mesh.Outcome `json:"new_pairs,omitempty"` // of all clients of a mesh
 }
 
 // Recovery returns the state of the last outage, or nil if there was none.
 func (s *Swarm) Recovery() *Recovery {
 	var waits []time.Duration
 	var watched, lag time.Duration
+	var pairs mesh.Tally
 	hit, hasFailed := 0, false
 	s.eachShard(func(sh *shard) {
 		o := sh.outage
@@ -98,6 +104,8 @@ func (s *Swarm) Recovery() *Recovery {
 		}
 		hit, hasFailed = hit+len(o.hit), true
 		watched, lag = time.Duration(sh.env.Now-o.began)*time.Millisecond, max(lag, o.lag)
+		pairs.FromMs = o.began
+		pairs.Merge(&o.pairs)
 		for _, m := range o.hit {
 			if m.servedAt != 0 {
 				waits = append(waits, time.Duration(m.servedAt-o.began)*time.Millisecond)
@@ -109,6 +117,9 @@ func (s *Swarm) Recovery() *Recovery {
 	}
 	r := newRecovery(hit, waits, watched)
 	r.Lag = lag.Seconds()
+	if s.traffic.isMesh {
+		r.Pairs = new(pairs.Outcome(pairs.FromMs + watched.Milliseconds()))
+	}
 	return r
 }
 

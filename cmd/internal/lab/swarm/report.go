@@ -217,6 +217,9 @@ func (r *Report) print(w io.Writer) {
 	if r.Recovery != nil {
 		row("after fail", "%v", r.Recovery)
 	}
+	if r.Recovery != nil && r.Recovery.Pairs != nil {
+		row("new pairs", "%v", r.Recovery.Pairs)
+	}
 	row("at the end", "%d clients have no live path to their root", r.Unserved)
 	row("requests", "%d HELLO, %d ECHO, %d WHOIS, %d MULTICAST_LIKE; %d OK", r.Hellos, r.Echoes, r.Whoises, r.Likes, r.OKs)
 	row("from roots", "%d RENDEZVOUS, %d redirects, %d resets, %d planets", r.Rendezvous, r.Redirects, r.Resets, r.Planets)
@@ -250,7 +253,7 @@ func (r *Report) verdict(c *config) []string {
 	if c.maxLoss >= 0 && r.FramesLost > c.maxLoss {
 		fail("lost %.6f of all frames, limit %.6f", r.FramesLost, c.maxLoss)
 	}
-	if c.maxLoss >= 0 && c.frameEvery > 0 && r.FramesSent == 0 {
+	if c.maxLoss >= 0 && (c.frameEvery > 0 || c.mesh != 0) && r.FramesSent == 0 {
 		fail("no frame was sent, so nothing is known about loss")
 	}
 	if p := time.Duration(r.P99) * time.Microsecond; c.maxP99 > 0 && (p > c.maxP99 || r.FramesGot == 0) {

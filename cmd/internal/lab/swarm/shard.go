@@ -11,6 +11,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/client/sim"
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -35,6 +36,7 @@ type shard struct {
 	gaps      []gap // of each socket
 	maxGap    int   // rounds
 	outs      []outbox
+	direct    shortcut
 	members   []*member
 	current   *member // the client that is being called
 	byAddr    map[vl1.Address]*member
@@ -70,6 +72,7 @@ type member struct {
 	online bool
 	isHit  bool // by the outage
 	flow   flow
+	host   *mesh.Host // nil: it is in no mesh
 
 	network    vl2.NetworkID
 	rejoin     int64 // when it asks next for the configuration with -join, ms
@@ -92,6 +95,7 @@ func newShard(conns []udp.Conn, now time.Time) *shard {
 	}
 	s.env.Send = s.send
 	s.env.Deliver = s.deliver
+	s.env.DeliverMulticast = s.deliverMulticast
 	s.env.Notice = s.notice
 	return s
 }
@@ -123,8 +127,9 @@ func (s *shard) add(m *member, start int64) {
 	}
 }
 
-func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ uint8, b []byte) {
-	if slices.Contains(s.roots, to.Addr()) {
+func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, ttl uint8, b []byte) {
+	isForRoot := slices.Contains(s.roots, to.Addr())
+	if isForRoot {
 		s.count.toRoots.add(Traffic{1, uint64(len(b))})
 	} else if s.relay {
 		return // -relay drops direct packets between clients
@@ -133,7 +138,14 @@ func (s *shard) send(c *client.Client, from client.Socket, to netip.AddrPort, _ 
 	if x.c != c {
 		x = s.members[c.Label()]
 	}
-	o := &s.outs[s.outward(x, int(from), to)]
+	sock := s.outward(x, int(from), to)
+	if ttl != 0 { // it only opens the NAT
+		return
+	}
+	if !isForRoot && s.takeShortcut(netip.AddrPortFrom(x.addr, s.ports[sock]), to, b) {
+		return
+	}
+	o := &s.outs[sock]
 	if o.n == len(o.msgs) {
 		s.flush(o)
 	}
@@ -240,6 +252,7 @@ func (s *shard) round() error {
 		}
 		g.next(any, s.maxGap)
 	}
+	s.deliverShortcuts()
 	s.fire()
 	s.flushAll()
 	s.tracePaths()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"net/netip"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -38,7 +40,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
 	}()
 	s.traffic = traffic{
 		configs: cfg.configs, join: cfg.join, rejoin: cfg.joinEvery.Milliseconds(), renews: cfg.renews,
-		fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now(),
+		isMesh: cfg.mesh != 0, fresh: uint32(cfg.fresh), size: max(cfg.frameSize, bulkSize), start: time.Now(),
 	}
 	for _, r := range cfg.planet.Roots {
 		s.traffic.roots = append(s.traffic.roots, r.Identity.Address)
@@ -60,6 +62,7 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
 	r := rand.New(rand.NewPCG(cfg.seed, 1))
 	members := make([]*member, 0, cfg.clients)
 	run := uint64(time.Now().UnixMilli()) // packet IDs of an earlier run would be replays to the root
+	meshes := meshNetworks{}
 	for i := range cfg.clients {
 		network := vl2.NetworkID(cfg.network)
 		if cfg.networkOf != nil {
@@ -70,18 +73,19 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
 			Networks: []uint64{uint64(network)}, Subscribes: cfg.join, AllowLoopback: cfg.loopback, Jitter: 60,
 			Repeats: cfg.fresh > 1, Agreed: agreed[i],
 		}
+		if cfg.mesh != 0 {
+			o.Repeats = false
+			o = mesh.Options(o)
+		}
 		c, err := client.New(o)
 		if err != nil {
 			return s, err
 		}
 		sh := s.shards[i%len(s.shards)]
 		m := &member{c: c, opts: o, network: network, nat: sh.newNAT(cfg.nats[i%len(cfg.nats)], cfg.natTimeout)}
-		to := ids[partner(i, cfg.clients)].Address
-		if cfg.frameEvery > 0 && (cfg.active == 0 || i < cfg.active) && to != ids[i].Address {
-			m.flow = flow{to: to, every: cfg.frameEvery, size: cfg.frameSize}
-		}
-		if i < cfg.bulk {
-			m.flow = flow{to: to, every: time.Duration(float64(time.Second) / cfg.bulkRate), size: bulkSize}
+		m.flow = cfg.flowOf(i, ids)
+		if cfg.mesh != 0 {
+			m.host = meshes.of(network, cfg.mesh).Add(c.Address(), i, cfg.seed)
 		}
 		members = append(members, m)
 	}
@@ -90,6 +94,20 @@ func newSwarm(cfg *config, ids []*vl1.SecretIdentity) (s *Swarm, err error) {
 		s.shards[i%len(s.shards)].add(m, now+r.Int64N(max(cfg.ramp.Milliseconds(), 1)))
 	}
 	return s, nil
+}
+
+// flowOf returns what a client sends.
+func (c *config) flowOf(i int, ids []*vl1.SecretIdentity) flow {
+	to, isActive := ids[partner(i, c.clients)].Address, c.active == 0 || i < c.active
+	switch {
+	case c.mesh != 0:
+		return flow{every: mesh.TickEvery, isPassive: !isActive}
+	case i < c.bulk:
+		return flow{to: to, every: time.Duration(float64(time.Second) / c.bulkRate), size: bulkSize}
+	case c.frameEvery > 0 && isActive && to != ids[i].Address:
+		return flow{to: to, every: c.frameEvery, size: c.frameSize}
+	}
+	return flow{}
 }
 
 // agree returns for each client the keys of the roots, and of those with which it exchanges frames. Real devices have a processor each.
@@ -106,7 +124,7 @@ func (c *config) agree(ids []*vl1.SecretIdentity) ([][]client.AgreedKey, error) 
 			agreed[i] = append(agreed[i], client.AgreedKey{Peer: root.Identity.Address, Key: key})
 		}
 	}
-	if c.configs || c.frameEvery == 0 {
+	if c.configs || c.frameEvery == 0 || c.mesh != 0 {
 		return agreed, nil
 	}
 	var last lastAgreement
@@ -186,13 +204,12 @@ func (s *Swarm) Stop() error {
 	return errors.Join(s.running.Wait(), s.trace.close())
 }
 
-// run runs the ramp and the warm-up, then the measured time, then one more second for packets in flight. The end of ctx ends the measured
-// time early.
+// run runs the ramp and the warm-up, then the measured time, then waits for packets in flight. The end of ctx ends the measured time early.
 func (s *Swarm) run(ctx context.Context, each func(now time.Duration, c *counters)) (*Report, error) {
 	live := s.start(ctx)
 	begin := time.Now()
 	s.wait(ctx, max(s.cfg.ramp+s.cfg.warmup, time.Millisecond), begin, each)
-	s.phase(func(t *traffic) { t.measure = true })
+	s.Measure()
 	measured := time.Now()
 	stopProfile, err := startProfile(s.cfg.profile)
 	if err != nil {
@@ -207,7 +224,7 @@ func (s *Swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 	swarmCPU, rootCPU := cpu()
 	stopProfile()
 	s.phase(func(t *traffic) { t.stop = true })
-	wait.For(live, time.Second)
+	wait.For(live, s.traffic.inFlight())
 	status, recovery := s.Status(), s.Recovery()
 	err = s.Stop()
 
@@ -229,7 +246,18 @@ func (s *Swarm) run(ctx context.Context, each func(now time.Duration, c *counter
 	}
 	r.Unserved, r.Overflowed, r.Recovery = status.Unserved, status.Overflowed, recovery
 	r.fill(s.totals(), stats)
+	if s.traffic.isMesh && r.Overload != "" {
+		return nil, errors.Join(err, errors.New(r.Overload))
+	}
 	return r, err
+}
+
+// Measure begins to count frames, or the requests of a mesh.
+func (s *Swarm) Measure() {
+	s.phase(func(t *traffic) {
+		t.measure, t.isHeld = true, false
+		t.measureMs, t.measureEndMs = time.Now().UnixMilli()+1, math.MaxInt64
+	})
 }
 
 func (s *Swarm) totals() *counters {

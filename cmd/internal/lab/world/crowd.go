@@ -18,10 +18,11 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// A crowd is many devices that only do what idle clients do. This file has what a trial and a run at scale share.
+// A crowd is many devices that only do what idle clients do, unless they are a mesh. This file has what a trial and a run at scale share.
 
 const (
 	devicesOfANetwork = 250
+	devicesOfAMesh    = 50_000 // as in ZeroTier's test
 	// arrivalsEachSecond is the rate at which the crowd starts.
 	arrivalsEachSecond = 10_000
 )
@@ -34,8 +35,9 @@ func (f *twoRoots) planCrowd(s *scenario.Scenario, add func(number int, o homes.
 		w.preload(ids)
 	}
 	networks := make([][]uint64, len(ids))
-	inNetworks := rand.New(rand.NewPCG(s.Seed, 11)).Perm(len(ids))[:int(float64(len(ids))*s.InNetworks)]
-	for i, numbers := range slices.Collect(slices.Chunk(inNetworks, devicesOfANetwork)) {
+	share, size := networksOfCrowd(s)
+	inNetworks := rand.New(rand.NewPCG(s.Seed, 11)).Perm(len(ids))[:int(float64(len(ids))*share)]
+	for i, numbers := range slices.Collect(slices.Chunk(inNetworks, size)) {
 		var some []*vl1.SecretIdentity
 		for _, number := range numbers {
 			some, networks[number] = append(some, ids[number]), []uint64{uint64(f.network(1 + i))}
@@ -52,6 +54,14 @@ func (f *twoRoots) planCrowd(s *scenario.Scenario, add func(number int, o homes.
 			Router: f.homes.Linux([]labnet.NAT{labnet.Ordinary, labnet.Forgetful}[number%2]),
 		})
 	}
+}
+
+// networksOfCrowd returns the share of the crowd that is in networks, and the size of these.
+func networksOfCrowd(s *scenario.Scenario) (share float64, size int) {
+	if s.Mesh != 0 {
+		return 1, devicesOfAMesh
+	}
+	return s.InNetworks, devicesOfANetwork
 }
 
 // crowdIdentities returns identities that differ only in their addresses. So the clients need no key agreement, and the members cannot

@@ -27,6 +27,7 @@ type scaleRun struct {
 	last     scaleCensus
 	crowd    []*homes.Home
 	service  *serviceWatch
+	mesh     *scaleMesh          // nil: the crowd is idle
 	ramp     time.Duration       // in which the clients start; 0 afterwards
 	cores    float64             // of each member
 	started  map[*host]time.Time // the last start that was not an upgrade
@@ -84,13 +85,20 @@ func (r *scaleRun) startCrowd() {
 	if err != nil {
 		r.Fatal(err)
 	}
-	r.planCrowd(&r.scenario, func(_ int, o homes.HomeOptions) {
+	if r.scenario.Mesh != 0 {
+		r.mesh = newScaleMesh(r)
+	}
+	r.planCrowd(&r.scenario, func(number int, o homes.HomeOptions) {
 		o.Client.Family, o.Client.Planet, o.Client.Jitter = family, r.planet, trialJitter
+		if r.mesh != nil {
+			r.mesh.add(number, &o)
+		}
 		r.crowd = append(r.crowd, r.homes.Add(o))
 	})
-	withoutDevices, _ := r.measureIdleMinute()
+	withoutDevices, _ := r.measureMinute()
 
-	r.printf("%d devices, %.0f %% of them in networks; %g cores for each member", len(r.crowd), 100*r.scenario.InNetworks, r.cores)
+	inNetworks, _ := networksOfCrowd(&r.scenario)
+	r.printf("%d devices, %.0f %% of them in networks; %g cores for each member", len(r.crowd), 100*inNetworks, r.cores)
 	r.ramp = r.startGradually(r.crowd)
 	lastStart := time.Now().Add(r.ramp)
 	ctx, cancel := context.WithCancel(r.Context())
@@ -111,18 +119,21 @@ func (r *scaleRun) startCrowd() {
 	}
 	time.Sleep(calmAfter)
 
-	datagrams, busiest := r.measureIdleMinute()
+	datagrams, busiest := r.measureMinute()
 	r.printf("idle: %.2f datagrams between members for each device and minute; the busiest member uses %.4f cores",
 		float64(datagrams-withoutDevices)/float64(len(r.crowd)), busiest)
 	r.printf("devices:%s", r.devicesOfMembers())
+	if r.mesh != nil {
+		busiest = r.mesh.start(ctx, datagrams)
+	}
 	if r.scenario.HalfCores {
 		r.setCores(busiest) // docs/scaling.md asks for twice as many
 		r.printf("from now on, each member has %.4f cores", r.cores)
 	}
 }
 
-// measureIdleMinute returns the datagrams between members, and the cores that the busiest member has used.
-func (r *scaleRun) measureIdleMinute() (datagrams int64, busiest float64) {
+// measureMinute returns the datagrams between members, and the cores that the busiest member has used.
+func (r *scaleRun) measureMinute() (datagrams int64, busiest float64) {
 	before, busyBefore := r.internet.betweenMembers.Load(), map[*host]time.Duration{}
 	for _, h := range r.allHosts() {
 		busyBefore[h] = h.cores.Busy()

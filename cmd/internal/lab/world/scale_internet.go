@@ -15,6 +15,7 @@ import (
 // scaleInternet carries the packets of a run at scale. It computes the places of addresses, because it is asked twice for each packet.
 type scaleInternet struct {
 	oneWay         [][cities.Roots]time.Duration // from each city to those of the members
+	betweenCities  [][]time.Duration             // one way
 	devices        []scalePlace                  // by the numbers of their homes
 	betweenMembers atomic.Int64                  // datagrams so far
 
@@ -60,6 +61,11 @@ func newScaleInternet(e *earth, devices int) *scaleInternet {
 	const window = 2 << 20 // in one direction; Linux lets a connection have 4 MiB in a round trip
 	n := &scaleInternet{oneWay: make([][cities.Roots]time.Duration, len(e.cities))}
 	for city := range n.oneWay {
+		row := make([]time.Duration, len(e.cities))
+		for other := range row {
+			row[other] = e.cities.RoundTrip(city, other) / 2
+		}
+		n.betweenCities = append(n.betweenCities, row)
 		for root := range cities.Roots {
 			// Whole milliseconds give a reader a batch, and not each datagram on its own.
 			n.oneWay[city][root] = max(time.Millisecond, (e.cities.RoundTrip(city, root) / 2).Round(time.Millisecond))
@@ -105,6 +111,11 @@ func (n *scaleInternet) delayOfDevice(number, city int) time.Duration {
 	return n.oneWay[at.city][city] + time.Duration(at.lastMileMs)*time.Millisecond
 }
 
+func (n *scaleInternet) delayBetweenDevices(a, b int) time.Duration {
+	from, to := n.devices[a], n.devices[b]
+	return n.betweenCities[from.city][to.city] + time.Duration(from.lastMileMs+to.lastMileMs)*time.Millisecond
+}
+
 func (n *scaleInternet) roundTrip(device int, h *host) time.Duration {
 	return 2 * n.delayOfDevice(device, h.city)
 }
@@ -124,8 +135,10 @@ func (n *scaleInternet) fate(from, to netip.AddrPort, datagram []byte) udptest.F
 	case receiver != nil:
 		device, _ := homes.Number(from.Addr())
 		f.Delay = n.delayOfDevice(device, receiver.city)
-	default: // the devices have no partners
-		return udptest.Fate{Drop: true}
+	default:
+		a, _ := homes.Number(from.Addr())
+		b, _ := homes.Number(to.Addr())
+		f.Delay = n.delayBetweenDevices(a, b)
 	}
 	queue, isDropped := passWires(sender, receiver, len(datagram), true)
 	f.Delay, f.Drop = f.Delay+queue, isDropped

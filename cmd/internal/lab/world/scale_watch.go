@@ -213,6 +213,9 @@ func (r *scaleRun) observe(name string, action func(), leaving ...*host) {
 	const calmFor = 5 * time.Second
 	tellAfter := 10 * time.Second
 	before, began := r.census(), time.Now()
+	if r.mesh != nil && r.ramp == 0 {
+		defer r.mesh.observe(name)()
+	}
 	done := make(chan time.Duration, 1)
 	go func() {
 		defer func() { done <- time.Since(began) }() // also after Fatal

@@ -46,6 +46,8 @@ func TestBadFlags(t *testing.T) {
 		{"-mix 5s -members 2 -kill leader", "-members 3 or more"},
 		{"-mix 5s -members 3 -kill all", "give largest or leader"},
 		{"-restart", "give -mix"},
+		{"-mix 5s -mesh 15s", "-members 2 or more"},
+		{"-mix 5s -members 3 -mesh 10ms", "whole seconds"},
 	} {
 		var out bytes.Buffer
 		if err := Run(t.Context(), strings.Fields(tc.args), &out, &out); err == nil || !strings.Contains(err.Error(), tc.want) {

@@ -41,6 +41,7 @@ type clusterResult struct {
 	Subscriptions float64 `json:"subscriptions"`
 
 	Recovery *swarm.Recovery `json:"recovery,omitempty"` // with -kill
+	Resets   uint64          `json:"resets,omitempty"`   // that the devices have obeyed meanwhile
 }
 
 // crowdRun is the turn of one cluster, or of the single member that it is compared with.
@@ -50,7 +51,7 @@ type crowdRun struct {
 }
 
 func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.SecretIdentity) (err error) {
-	crowd := swarm.Crowd{Partners: m.partners, NATs: r.c.nats}
+	crowd := swarm.Crowd{Partners: m.partners, NATs: r.c.nats, Mesh: r.c.mesh}
 	crowd.Planet, err = r.planetOfAll(ctx)
 	if err != nil {
 		return err
@@ -88,8 +89,16 @@ func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.Se
 	if err := run.settle(ctx, earliest); err != nil {
 		return err
 	}
-	if err := run.measure(ctx); err != nil || r.c.kill == "" || len(r.members) == 1 {
+	if err := run.measure(ctx); err != nil {
 		return err
+	}
+	if r.c.mesh != 0 {
+		if err := run.measureMesh(ctx); err != nil {
+			return err
+		}
+	}
+	if r.c.kill == "" || len(r.members) == 1 {
+		return nil
 	}
 	return run.kill(ctx)
 }
@@ -247,8 +256,9 @@ func (r crowdRun) kill(ctx context.Context) error {
 		if isOver || recovery.Watched >= r.c.watch.Seconds() {
 			after := r.swarm.Status()
 			r.result.Cluster.Recovery, r.result.Unserved = recovery, after.Unserved
+			r.result.Cluster.Resets = after.Resets - before.Resets
 			r.result.Overload = cmp.Or(r.result.Overload, swarm.Overload(after.Lag, after.Overflowed-before.Overflowed))
-			return nil
+			return r.refuseLateMesh()
 		}
 	}
 	return ctx.Err()
@@ -298,7 +308,7 @@ func printClusters(stdout io.Writer, results []*mixResult) error {
 	fmt.Fprintln(w, "\nThe figures are those of one device, at all members together. With a standby, a device has two sessions.")
 	for _, r := range results {
 		if r.Cluster.Recovery != nil {
-			fmt.Fprintf(w, "%s, %s, after the kill: %v\n", r.Mix, r.Server, r.Cluster.Recovery)
+			fmt.Fprintf(w, "%s, %s, after the kill: %v; %d resets\n", r.Mix, r.Server, r.Cluster.Recovery, r.Cluster.Resets)
 		}
 	}
 	return w.Flush()

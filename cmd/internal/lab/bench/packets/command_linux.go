@@ -14,6 +14,8 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
+
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 )
 
 // Name is the first argument of bench that selects these benchmarks.
@@ -42,6 +44,7 @@ type config struct {
 	restart      bool          // rootd is restarted in the middle of the mix
 	nats         string        // in front of the devices of a cluster
 	atFirst      bool          // all devices are at the first member
+	mesh         time.Duration // between two requests of a device to a stranger; 0: there are none
 	kill         string        // which member is killed after the mix, or ""
 	watch        time.Duration // for how long its devices are watched at most
 }
@@ -82,6 +85,8 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.IntVar(&c.otherClients, "other-clients", 50_000, "with -mix: the most clients for a root that is not rootd")
 	flags.BoolVar(&c.restart, "restart", false, "with -mix: restart rootd after half of the time")
 	flags.StringVar(&c.nats, "nat", "port-restricted", "with -mix and -members: the NATs in front of the devices, as for rootswarm")
+	flags.DurationVar(&c.mesh, "mesh", 0, "with -mix and -members: then let each device of the mix network send a request to a stranger once in this\n"+
+		"`time`, such as 15s, and measure again. The requests go on during -kill")
 	flags.StringVar(&c.kill, "kill", "", "with -mix and -members: kill the `largest` member or the leader at the end, and time the failover")
 	flags.BoolVar(&c.atFirst, "at-first", false, "with -mix and -members: all devices stay at the first member, and no single one is measured")
 	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill: the longest wait for the member's devices")
@@ -106,6 +111,10 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		return errors.New("-restart: give -mix, and no other root")
 	case c.mix != 0 && c.members > 1 && (c.restart || c.other != ""):
 		return errors.New("-mix with -members: omit -restart and the other root")
+	case c.mesh != 0 && (c.mix == 0 || c.members < 2):
+		return errors.New("-mesh: give -mix, and -members 2 or more")
+	case c.mesh < 0 || c.mesh%mesh.TickEvery != 0:
+		return fmt.Errorf("-mesh %v: give whole seconds, such as 15s", c.mesh)
 	case c.kill != "" && (c.mix == 0 || c.members < 3):
 		return errors.New("-kill: give -mix, and -members 3 or more, so that a quorum remains")
 	case c.kill != "" && c.kill != killLargest && c.kill != killLeader:

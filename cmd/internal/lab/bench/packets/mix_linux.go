@@ -79,6 +79,7 @@ type mixResult struct {
 
 	Restart *restartResult `json:"restart,omitempty"`
 	Cluster *clusterResult `json:"cluster,omitempty"`
+	Mesh    *meshResult    `json:"mesh,omitempty"`
 }
 
 // rates is the traffic of one device in one direction.
@@ -111,7 +112,7 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	var results []*mixResult
 	for _, m := range mixes {
-		if !c.only.MatchString(m.name) {
+		if !c.only.MatchString(m.name) || (c.mesh != 0 && (!m.network || m.partners)) {
 			continue
 		}
 		for _, s := range subjects {
@@ -130,7 +131,7 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 		e.SetIndent("", "  ")
 		return e.Encode(results)
 	}
-	return errors.Join(printMix(stdout, results), printClusters(stdout, results))
+	return errors.Join(printMix(stdout, results), printClusters(stdout, results), printMeshes(stdout, results))
 }
 
 // aloneAndTogether gives each subject two turns: as a single member, and then as a cluster.

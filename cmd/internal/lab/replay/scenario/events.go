@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/rootd/rootd/cmd/internal/lab/mesh"
 )
 
 // The events of a run at scale.
@@ -37,7 +39,11 @@ func (s *Scenario) ChosenEvents() []string {
 func (s *Scenario) checkEvents() error {
 	switch {
 	case s.Events == "":
-		return errors.New("-half-cores needs -events")
+		return errors.New("each of -half-cores and -mesh needs -events")
+	case s.Mesh < 0 || s.Mesh%mesh.TickEvery != 0:
+		return fmt.Errorf("-mesh is %v, but must be whole seconds, such as 15s", s.Mesh)
+	case s.Mesh != 0 && s.InNetworks != Default().InNetworks:
+		return errors.New("-mesh puts all devices into networks, so it excludes -in-networks")
 	case s.Crowd == 0:
 		return errors.New("-events needs a -crowd")
 	case s.Faults != "" || s.Count != 0 || len(s.Keep) > 0 || s.Device != "" || s.Users != Default().Users || s.Desks != Default().Desks:

@@ -28,6 +28,8 @@ type Scenario struct {
 
 	Events    string // that happen to six and six members and the crowd, in place of the faults; see [Scenario.ChosenEvents]
 	HalfCores bool   // before the events, the members are left with half of the cores that they need
+	// Mesh is the time between two requests of each device of the crowd to a stranger, before and during the events. 0: the crowd is idle.
+	Mesh time.Duration
 
 	Story string // the text of a story, which has its own machines and faults; "": the seed chooses the faults
 
@@ -53,7 +55,7 @@ func (s *Scenario) Check() error {
 	if err := s.checkSizes(); err != nil {
 		return err
 	}
-	if s.Events != "" || s.HalfCores {
+	if s.Events != "" || s.HalfCores || s.Mesh != 0 {
 		return s.checkEvents()
 	}
 	_, err := s.History()
