@@ -290,7 +290,7 @@ func (b *bench) join(tb testing.TB, peers fsm.Changes, more ...fsm.Command) {
 	b.w.NewLink, b.w.Member = func() LinkSender { return logtest.Sink{} }, 1
 	b.w.root.handoffs = handoff.New(b.w.Shared, handoff.Options{Log: logtest.Sink{}})
 	b.w.handoffs = b.w.root.handoffs.NewWorker(b.w.standbys)
-	b.w.Link = &core.BundlingSender{LinkSender: b.w.NewLink(), View: b.w.View}
+	b.w.Link = b.w.NewLink()
 	ip4 := func(n byte) netip.AddrPort { return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 9993) }
 	w := &vl1.World{Type: vl1.WorldPlanet, ID: 1, Timestamp: 5, Roots: []vl1.Root{{Identity: b.w.Self.Identity, Endpoints: []netip.AddrPort{ip4(1), ip4(2)}}}}
 	commands := []fsm.Command{

@@ -264,13 +264,18 @@ func (c *Cluster) connect(ctx context.Context) (err error) {
 			}
 			return n.Mux.Dial(ctx, mux.Link, at.Address, at.ID)
 		},
-		Handler: n.delivered, Notified: c.notified, Hub: c.linkHub,
+		Handler: n.delivered, Notified: c.notified, Hub: c.linkHub, Packs: c.linkPacks,
 	})
 	callLink.Handle(c.Calls, func(_ context.Context, from pki.Peer, offer []byte) ([]byte, error) {
 		return n.Link.HandleOffer(uint16(from.ID), offer)
 	})
 	return err
 }
+
+// packedLevel is the first feature level whose members read datagrams of the link that have several messages.
+const packedLevel = 8
+
+func (c *Cluster) linkPacks() bool { return c.self.view.State().Feature() >= packedLevel }
 
 // callLink exchanges the keys of the link.
 const callLink Call[[]byte, []byte] = "link/1"

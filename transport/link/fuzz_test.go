@@ -58,7 +58,7 @@ func FuzzContent(f *testing.F) {
 		}
 		w.inbound, w.bytes = 0, 0
 		w.reader.Content(1, counter, bytes.Clone(b), v4(1))
-		if w.inbound > 1 || w.bytes > link.MaxPayload {
+		if isPacked := b[0] == 11; (w.inbound > 1 && !isPacked) || (isPacked && w.bytes > len(b)) || w.bytes > link.MaxPayload {
 			t.Fatalf("%d packets, %d bytes", w.inbound, w.bytes)
 		}
 		if b[0] == 1 && len(b) >= 6 && (w.inbound != 1 || w.bytes != len(b)-6) {
@@ -148,6 +148,12 @@ func malformed() [][]byte {
 		{5, 0, 0, 0, 1},
 		{8, 0, 0, 0, 1}, // on streams only
 		{6, 1},
+		{11},
+		{11, 0},
+		{11, 0, 0},
+		{11, 0, 3, 3, 1},
+		{11, 0, 2, 1, 0},
+		{11, 0, 3, 9, 0, 1}, // only packets and notifications are packed
 		append([]byte{6}, make([]byte, 12)...), append([]byte{6}, make([]byte, 14)...), append([]byte{7}, make([]byte, 12)...),
 	}
 }
@@ -159,6 +165,7 @@ func wellFormed() [][]byte {
 		pieceOf(0, 2, 1500, 750), pieceOf(1, 2, 1499, 749), pieceOf(7, 8, 10240, 1280), pieceOf(14, 15, 15, 1),
 		{3, 1},
 		{3, 1, 'x'},
+		{11, 0, 2, 3, 1, 0, 3, 3, 1, 'x'},
 		{4, 1, 0, 0, 0, 1, 'x'},
 		{4, 1, 0, 0, 0, 1},
 		{5, 0, 0, 0, 1, 0, 'x'},

@@ -45,9 +45,11 @@ type wired struct {
 	reader  *link.Reader
 	inbound int
 	bytes   int
+	packs   bool
 
-	check    func(in link.Inbound)      // called for each packet; may be nil
-	onTheWay func(offer, answer []byte) // changes an offer, and returns what to add to the bytes of the answer
+	hear     func(kind byte, body []byte) // called for each notification; may be nil
+	check    func(in link.Inbound)        // called for each packet; may be nil
+	onTheWay func(offer, answer []byte)   // changes an offer, and returns what to add to the bytes of the answer
 }
 
 func newWired(tb testing.TB, keep int) *wired {
@@ -59,6 +61,12 @@ func newWired(tb testing.TB, keep int) *wired {
 	make2 := func(id uint16, c udp.Conn, exchange link.Exchange) *link.Link {
 		l, err := link.New(link.Options{
 			Self: id, Conns: []udp.Conn{c}, Exchange: exchange, RotatePackets: 1 << 40, OfferInterval: 1,
+			Packs: func() bool { return w.packs },
+			Notified: func(_ uint16, kind byte, body []byte) {
+				if w.hear != nil {
+					w.hear(kind, body)
+				}
+			},
 			Handler: func(batch []link.Inbound) {
 				w.inbound += len(batch)
 				for _, in := range batch {
@@ -114,7 +122,14 @@ func (w *wired) deliver() {
 }
 
 func TestNoAllocations(t *testing.T) {
+	t.Run("singly", func(t *testing.T) { testNoAllocations(t, false) })
+	t.Run("packed", func(t *testing.T) { testNoAllocations(t, true) })
+}
+
+func testNoAllocations(t *testing.T, packs bool) {
+	t.Helper()
 	w := newWired(t, 256)
+	w.packs = packs
 	s := w.a.NewSender()
 	for _, size := range []int{0, 200, 1432, 1500, link.MaxPayload} {
 		payload := make([]byte, size)

@@ -79,6 +79,8 @@ type Options struct {
 	// While the hub is heard, other members are probed only in turn. asks is false while some members do not know questions about
 	// others (attention.go); the hub must be 0 then. Without Hub, all members are probed all the time.
 	Hub func() (member uint16, asks bool)
+	// Packs reports whether all members read datagrams with several packets and notifications (pack.go). It must not block. Default: no.
+	Packs func() bool
 
 	// ProbeInterval is the time between two probes of a path, default 1 s. A member from which nothing comes for three
 	// and a half of them is offered new keys.
@@ -166,6 +168,9 @@ func (o *Options) complete() error {
 	}
 	if o.Notified == nil {
 		o.Notified = func(uint16, byte, []byte) {}
+	}
+	if o.Packs == nil {
+		o.Packs = func() bool { return false }
 	}
 	if o.Hub == nil {
 		o.Hub = func() (uint16, bool) { return 0, false }

@@ -110,6 +110,8 @@ func (r *reader) content(k *session, counter uint64, b []byte, from netip.AddrPo
 	switch b[0] {
 	case typePiece:
 		return r.piece(k, counter, b[1:])
+	case typePacked:
+		return r.unpack(m, b[1:])
 	case typeProbe:
 		if len(b) != probeLen {
 			return false
@@ -125,11 +127,24 @@ func (r *reader) content(k *session, counter uint64, b []byte, from netip.AddrPo
 		r.echo(m, from, sizeEchoHead(binary.BigEndian.Uint32(b[2:])), sizeEchoLen)
 		return true
 	}
+	return r.message(m, b)
+}
+
+// message is [Link.message] for the content of a datagram.
+func (r *reader) message(m *member, b []byte) bool {
 	in, ok := r.link.message(m, b, r.now, &r.counters)
 	if in.Member != 0 {
-		r.inbound = append(r.inbound, in)
+		r.keep(in)
 	}
 	return ok
+}
+
+// keep keeps a packet until the end of the turn. Packed datagrams bring more packets than a batch has room for.
+func (r *reader) keep(in Inbound) {
+	r.inbound = append(r.inbound, in)
+	if len(r.inbound) == cap(r.inbound) {
+		r.deliver()
+	}
 }
 
 // echo answers a probe on the path of the probe, and also by TCP while datagrams may not reach the member.
@@ -156,7 +171,7 @@ func (r *reader) piece(k *session, counter uint64, b []byte) bool {
 		add(&r.counters.Incomplete, 1)
 	}
 	if packet != nil {
-		r.inbound = append(r.inbound, r.counters.inbound(k.member, p.peer, packet))
+		r.keep(r.counters.inbound(k.member, p.peer, packet))
 	}
 	return true
 }

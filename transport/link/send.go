@@ -22,7 +22,8 @@ type Sender struct {
 type outbox struct {
 	to    udp.Sender
 	batch []udp.Message // with buffers of bufferLen
-	n     int           // filled
+	slots [batchLen]slot
+	n     int // filled
 }
 
 // NewSender returns a sender. Senders are never released: create one per worker, not one per task.
@@ -73,7 +74,7 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 	if len(payload) > int(at.room.Load())-overhead-relayLen {
 		return s.sendPieces(k, at, peer, payload)
 	}
-	if err := s.datagram(k, at, relayHead(peer), relayLen, payload); err != nil {
+	if err := s.pack(k, at, relayHead(peer), relayLen, payload); err != nil {
 		return err
 	}
 	add(&s.counters.Relayed, 1)
@@ -102,7 +103,7 @@ func (s *Sender) Notify(member uint16, kind byte, body []byte) error {
 	if err != nil {
 		return err
 	}
-	return s.datagram(k, at, h, notificationLen, body)
+	return s.pack(k, at, h, notificationLen, body)
 }
 
 // NotifyUrgently queues a short notification that may arrive twice. While relays take TCP, it takes UDP too: if the cause is loss, TCP
@@ -143,6 +144,12 @@ func (s *Sender) Flush() {
 }
 
 func (s *Sender) flush(o *outbox) {
+	for i := range o.n {
+		if o.slots[i].isOpen {
+			s.seal(o, i, false)
+		}
+	}
+	clear(o.slots[:o.n])
 	sent, _ := o.to.Write(o.batch[:o.n]) // errors are counted as unsent datagrams
 	add(&s.counters.Sent, sent)
 	add(&s.counters.Unsent, o.n-sent)
@@ -182,20 +189,37 @@ func (s *Sender) buffer(at *path) []byte {
 	return o.batch[o.n].Buf
 }
 
-// finish encrypts the datagram in the buffer, whose content is b[headerLen:n], and queues it. If whole is set, it is dropped if
-// it does not fit one packet.
-func (s *Sender) finish(k *session, at *path, b []byte, n int, counter uint64, whole bool) {
+// finish encrypts the datagram in the buffer, whose content ends at n, and queues it. If whole is set, it is dropped if it does not fit
+// one packet.
+func (s *Sender) finish(k *session, at *path, n int, counter uint64, whole bool) {
 	o := &s.out[at.port]
-	m := &o.batch[o.n]
-	m.N, m.Addr, m.Whole = k.encrypt(b, n, counter, &s.nonce), at.addr, whole
-	if m.N > largeLen && !whole && !at.large.Load() {
-		at.large.Store(true)
-	}
+	o.slots[o.n] = slot{k: k, at: at, counter: counter, end: n}
+	s.seal(o, o.n, whole)
 	o.n++
+}
+
+// seal encrypts a datagram of an outbox.
+func (s *Sender) seal(o *outbox, i int, whole bool) {
+	d, m := &o.slots[i], &o.batch[i]
+	m.N, m.Addr, m.Whole = d.k.encrypt(m.Buf, d.end, d.counter, &s.nonce), d.at.addr, whole
+	d.isOpen = false
+	if m.N > largeLen && !whole && !d.at.large.Load() {
+		d.at.large.Store(true)
+	}
 }
 
 // datagram queues one datagram: the first n bytes of h, then the body.
 func (s *Sender) datagram(k *session, at *path, h head, n int, body []byte) error {
+	if err := s.open(k, at, h, n, body); err != nil {
+		return err
+	}
+	o := &s.out[at.port]
+	s.seal(o, o.n-1, false)
+	return nil
+}
+
+// open is [Sender.datagram], but leaves the encryption for later.
+func (s *Sender) open(k *session, at *path, h head, n int, body []byte) error {
 	counter, ok := k.take(1)
 	if !ok {
 		add(&s.counters.NoKey, 1)
@@ -204,7 +228,9 @@ func (s *Sender) datagram(k *session, at *path, h head, n int, body []byte) erro
 	b := s.buffer(at)
 	n = headerLen + copy(b[headerLen:], h[:n])
 	n += copy(b[n:], body)
-	s.finish(k, at, b, n, counter, false)
+	o := &s.out[at.port]
+	o.slots[o.n] = slot{k: k, at: at, counter: counter, end: n, isOpen: true}
+	o.n++
 	return nil
 }
 
@@ -228,7 +254,7 @@ func (s *Sender) sendPieces(k *session, at *path, peer uint64, payload []byte) e
 		binary.BigEndian.PutUint16(p[7:], uint16(len(payload)))
 		n := copy(p[pieceLen:], rest[:min(size, len(rest))])
 		rest = rest[n:]
-		s.finish(k, at, b, headerLen+pieceLen+n, counter+uint64(no), false)
+		s.finish(k, at, headerLen+pieceLen+n, counter+uint64(no), false)
 	}
 	add(&s.counters.Relayed, 1)
 	add(&s.counters.Split, 1)
@@ -247,7 +273,7 @@ func (s *Sender) probeSize(k *session, at *path, size int) {
 	clear(content)
 	content[0] = typeSizeProbe
 	binary.BigEndian.PutUint32(content[2:], sizeID(at.number, size))
-	s.finish(k, at, b, n, counter, true)
+	s.finish(k, at, n, counter, true)
 }
 
 // frame queues a frame for a stream: the first n bytes of h, then the body.
@@ -256,8 +282,7 @@ func (s *Sender) frame(to *stream, h head, n int, body []byte) {
 		s.handOver()
 		s.stream = to
 	}
-	s.frames = binary.BigEndian.AppendUint16(s.frames, uint16(n+len(body)))
-	s.frames = append(append(s.frames, h[:n]...), body...)
+	s.frames = appendFrame(s.frames, h[:n], body)
 }
 
 // handOver gives the frames to their stream.

@@ -33,9 +33,10 @@ import "encoding/binary"
 //	8 session       the receiver's index of a session (4): the sender has its keys. On streams only
 //	9 doubt         member (2): the sender misses it. Since feature level 6
 //	10 heard        member (2), milliseconds since the sender heard it (2): the answer to a doubt
+//	11 packed       frames as on a stream, of the types 1 and 3. Since feature level 8
 //
 // On a stream, TCP and TLS replace the header and the tag. A frame is a length (2) and as many bytes: type and body.
-// Types 2 and 4 do not occur there. Echoes may return on a stream although the probe came in a datagram.
+// Types 2, 4 and 11 do not occur there. Echoes may return on a stream although the probe came in a datagram.
 const (
 	version = 1
 
@@ -53,6 +54,7 @@ const (
 	typeSession      = 8
 	typeDoubt        = 9
 	typeHeard        = 10
+	typePacked       = 11
 
 	// Bytes of each type before the payload, type included.
 	relayLen        = 1 + 5
@@ -81,6 +83,10 @@ const (
 
 // head is a type with the fixed fields that follow it.
 type head [probeLen]byte
+
+func appendFrame(b, head, body []byte) []byte {
+	return append(append(binary.BigEndian.AppendUint16(b, uint16(len(head)+len(body))), head...), body...)
+}
 
 func relayHead(peer uint64) (h head) {
 	h[0] = typeRelay

@@ -1,5 +1,5 @@
-// Package bundle packs short messages for the same member into one. A failover, a drain or a measurement of many devices causes
-// thousands of messages of six bytes, and each datagram would cost far more than its content.
+// Package bundle collects short messages for the same member that can wait, such as the subscriptions of many devices. A datagram for each
+// would cost far more than its content. The link packs only the messages of one batch.
 //
 // A bundle is a row of messages: kind 1 | length 1 | body.
 package bundle

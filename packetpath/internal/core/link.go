@@ -89,6 +89,9 @@ const (
 	KindTurned           byte = 33
 )
 
+// BundleLevel is the first feature level whose members read [KindBundle].
+const BundleLevel = 7
+
 // LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause] and [KindTurned].
 const LatestKindsLevel = 8
 

@@ -34,7 +34,7 @@ type Worker struct {
 	// SendsToLeaving is set for the handoff manager, which alone may call [Worker.Seal] for peers that are away.
 	SendsToLeaving bool
 
-	Link    *BundlingSender // nil: the root has no other members
+	Link    LinkSender // nil: the root has no other members
 	Random  *mathrand.ChaCha8
 	Message [nat.MessageLen]byte // space for a message about a peer
 
@@ -61,7 +61,7 @@ func (r *Shared) NewWorker(group int) *Worker {
 		w.out = append(w.out, newOutbox(r.TCP))
 	}
 	if r.NewLink != nil {
-		w.Link = &BundlingSender{LinkSender: r.NewLink(), View: r.View}
+		w.Link = r.NewLink()
 	}
 
 	r.counting.Lock()

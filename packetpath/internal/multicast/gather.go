@@ -5,7 +5,8 @@
 // table fills again within two minutes.
 //
 // Each group has two home members. Every member sends the subscriptions that it receives to both (likes.go), and asks both when
-// a client gathers.
+// a client gathers. The group for ARP of an assigned address is an exception, because each new pair asks for one. The log has its owner.
+// Other subscribers are rare, such as a device that takes over the address, and all members keep them. So nobody needs to be asked.
 package multicast
 
 import (
@@ -126,10 +127,25 @@ func homes(state *fsm.State, g *vl1.Group) (first, second table.MemberID) {
 	return first, second
 }
 
+// everywhereLevel is the first feature level whose members send the subscriptions to an assigned address to all others.
+const everywhereLevel = 8
+
+// isKeptEverywhere reports whether all members keep the subscriptions to the group of an assigned address.
+func isKeptEverywhere(state *fsm.State, g *vl1.Group) bool {
+	return isForARP(g) && state.Feature() >= everywhereLevel
+}
+
+func isForARP(g *vl1.Group) bool {
+	return g.ADI != 0 && g.MAC == [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+}
+
 // gatherAtHome asks the homes of the group. This member passes each of their answers to the client as one more OK.
 func (w *Worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group, limit int) {
 	state := w.View.State()
 	if w.Link == nil || len(state.Members) < 2 {
+		return
+	}
+	if _, isAssigned := w.resolver(g, 0); isAssigned && isKeptEverywhere(state, g) {
 		return
 	}
 	first, second := homes(state, g)
@@ -198,7 +214,7 @@ func (w *Worker) GatheredAtMember(b []byte) {
 // owner up to five seconds before the device subscribes. For IPv6, it finds only the root.
 func (w *Worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	nets, id := w.View.State().Networks, vl2.NetworkID(g.Network)
-	if g.ADI == 0 || g.MAC != [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff} {
+	if !isForARP(g) {
 		return w.Self.Address, w.HasServices && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
 	}
 	ip := netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)})

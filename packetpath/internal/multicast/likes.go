@@ -4,11 +4,13 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 // This file brings subscriptions to the homes of their groups.
@@ -41,11 +43,15 @@ func (w *Worker) Like(peer vl1.Address, p vl1.Packet) {
 	remote := space[:0]
 	for i := range groups.Len() {
 		g := homedGroup{Group: groups.At(i)}
-		if holder, ok := w.resolver(&g.Group, 0); ok && holder == peer {
+		holder, isAssigned := w.resolver(&g.Group, 0)
+		switch {
+		case isAssigned && holder == peer:
 			w.Inc(stats.Likes)
 			continue
-		}
-		if w.Link != nil && len(state.Members) > 1 {
+		case w.Link == nil || len(state.Members) < 2: // it has no other home
+		case isAssigned && isKeptEverywhere(state, &g.Group) && isAuthorized(state, g.Network, peer):
+			w.likeEverywhere(state, peer, &g.Group)
+		default:
 			g.homes[0], g.homes[1] = homes(state, &g.Group)
 			remote = append(remote, g)
 		}
@@ -62,6 +68,21 @@ func (w *Worker) Like(peer vl1.Address, p vl1.Packet) {
 		}
 	}
 	w.likeAtHomes(peer, remote)
+}
+
+// isAuthorized reports whether a network has let a device in. Others get no frames, so their subscriptions need not burden all members.
+func isAuthorized(state *fsm.State, id uint64, peer vl1.Address) bool {
+	d, ok := state.Networks.Device(vl2.NetworkID(id), peer)
+	return ok && d.Authorized
+}
+
+// likeEverywhere sends a subscription to all other members.
+func (w *Worker) likeEverywhere(state *fsm.State, peer vl1.Address, g *vl1.Group) {
+	for i := range state.Members {
+		if m := &state.Members[i]; m.Status == fsm.StatusUp && m.ID != w.Member {
+			w.queueLike(m.ID, g.Append(peer.Append(w.likeMessage[:0])))
+		}
+	}
 }
 
 // likeAtHomes sends one message to each other member that is a home of some of the groups. It clears their homes.
@@ -91,7 +112,12 @@ func (w *Worker) queueLike(home table.MemberID, message []byte) {
 	}
 	w.likes.mu.Lock()
 	defer w.likes.mu.Unlock()
-	w.likes.packer.Add(w.Link, uint16(home), core.KindLike, message)
+	w.likes.packer.Add(w, uint16(home), core.KindLike, message)
+}
+
+// SendBundle implements [bundle.Sender].
+func (w *Worker) SendBundle(member uint16, b []byte) {
+	w.Notify(table.MemberID(member), core.KindBundle, b)
 }
 
 // Maintain must be called once a second. It empties the outbox, and expires only one shard, so that the call is short.
@@ -99,7 +125,7 @@ func (w *Worker) Maintain() {
 	w.Subscriptions.expireShard(int(w.Now/1000%groupShards), w.Now)
 	w.likes.mu.Lock()
 	defer w.likes.mu.Unlock()
-	w.likes.packer.Flush(w.Link)
+	w.likes.packer.Flush(w)
 }
 
 // LikedAtMember stores the subscriptions of a [core.KindLike].

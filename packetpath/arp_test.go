@@ -1,0 +1,92 @@
+package packetpath_test
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+)
+
+// gather returns the members of a group in all answers, sorted.
+func (c *client) gather(g vl1.Group) (members []vl1.Address) {
+	c.Helper()
+	c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), &vl1.Gather{Group: g, Limit: 33}))
+	for p := c.next(); p != nil; p = c.next() {
+		verb, _, body, err := vl1.DecodeOK(p)
+		if err != nil || verb != vl1.VerbMulticastGather {
+			continue
+		}
+		answer, err := vl1.DecodeOKGather(body)
+		if err != nil {
+			c.Fatal(err)
+		}
+		for i := range answer.Members.Len() {
+			members = append(members, answer.Members.At(i))
+		}
+	}
+	slices.Sort(members)
+	return slices.Compact(members)
+}
+
+// assignAddress makes a network in which a client has an address, and returns the group for ARP of that.
+func (l *lab) assignAddress(owner *client) vl1.Group {
+	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+	device := network.Device{Network: lan, Address: owner.ID.Address, Authorized: true, Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}
+	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceAddresses, To: device}}})
+	return vl1.Group{Network: uint64(lan), MAC: [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, ADI: 0x0a000001}
+}
+
+// A standby has taken over the address of another device, as with VRRP. An ARP request must reach both, from any member.
+func TestARPFindsEachUserOfAnAddress(t *testing.T) {
+	const members = 5
+	for level, asksOthers := range map[string]bool{"7": true, "8": false} {
+		inCluster(t, members, nil, func(l *lab) {
+			l.Apply(&fsm.Set{Key: "feature_level", Value: level})
+			owner, standby := l.clientAt(0, 1, "192.0.2.1:1").attach(), l.clientAt(1, 2, "192.0.2.2:1").attach()
+			group := l.assignAddress(owner)
+			l.Apply(authorize(standby.ID.Address, true))
+			standby.send(vl1.AppendMulticastLike(standby.Packet(vl1.VerbMulticastLike), group))
+			want := slices.Sorted(slices.Values([]vl1.Address{owner.ID.Address, standby.ID.Address}))
+
+			messages := func() (n uint64) {
+				synctest.Wait()
+				for _, member := range l.nodes {
+					n += member.messagesFromMembers()
+				}
+				return n
+			}
+			for i := range members {
+				asker := l.clientAt(i, 3+i, fmt.Sprintf("192.0.2.%d:1", 3+i)).attach()
+				before := messages()
+				if got := asker.gather(group); !slices.Equal(got, want) {
+					t.Errorf("level %s, member %d: %v, want %v", level, i+1, got, want)
+				}
+				if n := messages() - before; (n > 0) != asksOthers {
+					t.Errorf("level %s, member %d: %d messages between members", level, i+1, n)
+				}
+			}
+		})
+	}
+}
+
+func TestSubscriptionOfAStrangerStaysAtItsHomes(t *testing.T) {
+	inCluster(t, 5, nil, func(l *lab) {
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "8"})
+		group := l.assignAddress(l.clientAt(0, 1, "192.0.2.1:1").attach())
+		stranger := l.clientAt(1, 2, "192.0.2.2:1").attach()
+		stranger.send(vl1.AppendMulticastLike(stranger.Packet(vl1.VerbMulticastLike), group))
+		synctest.Wait()
+		kept := 0
+		for _, member := range l.nodes {
+			kept += member.Root.Stats().Groups.Pairs
+		}
+		if kept != 2 {
+			t.Errorf("%d members keep it, want 2", kept)
+		}
+	})
+}
