@@ -20,6 +20,7 @@ func TestUsersOfAClosedEndpointAreReset(t *testing.T) {
 				closed, present = present, closed
 			}
 			device.sendPulse()
+			device.live(time.Second)
 			device.at = l.nodes[1]
 			device.sendPulse()
 			device.live(time.Second)
