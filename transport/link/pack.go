@@ -1,9 +1,6 @@
 package link
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "encoding/binary"
 
 // A datagram costs both members far more than its bytes. So the short packets and notifications that a batch has for one member share a
 // datagram. None waits for that: a datagram stays open only until its batch leaves.
@@ -35,7 +32,7 @@ func (s *Sender) pack(k *session, at *path, h head, n int, body []byte) error {
 
 // latestFor returns the index of the last datagram of a session, or -1. Only that one may grow, or packets would change their order.
 func (o *outbox) latestFor(k *session) int {
-	for i := range slices.Backward(o.slots[:o.n]) {
+	for i := o.n - 1; i >= 0; i-- {
 		if o.slots[i].k == k {
 			return i
 		}
