@@ -216,22 +216,30 @@ func (w *Worker) take(s *session.Session, at *session.Path) {
 }
 
 // takeFrom takes a client that has come here by itself. It has paths to both members, and may turn to the other one at any moment.
+// The former member learns whether the client may have restarted, and decides that.
 func (w *Worker) takeFrom(member table.MemberID, s *session.Session, at *session.Path) {
+	kind := core.KindPartnersWanted
+	if w.cameWithHello(s, at) {
+		s.Recovery.RenewHello(at.Answered.Load()) // or its next regular one would pass for a restart
+	} else if w.View.State().Feature() >= core.LatestKindsLevel {
+		kind = core.KindTurned
+	}
 	if s.Claimed.Since(w.Now) > session.StampPrecision {
-		w.NotifyAbout(member, w.kindOfArrival(at), s.FamilyOf(at))
+		w.NotifyAbout(member, kind, s.FamilyOf(at))
 	}
 	s.Recovery.NoteFormer(member)
 	s.Claimed.Set(w.Now)
 	w.take(s, at)
 }
 
-// kindOfArrival returns the message that tells the former member of a client whether that may have restarted. A start begins with a HELLO.
-func (w *Worker) kindOfArrival(at *session.Path) byte {
-	hasSentHello := w.Now-at.Answered.Load() < timing.KeepaliveOverdue
-	if hasSentHello || w.View.State().Feature() < core.LatestKindsLevel {
-		return core.KindPartnersWanted
-	}
-	return core.KindTurned
+// cameWithHello reports whether a client has come here as it does after a start.
+//
+// A client with paths to two members sends its regular HELLO to both. The other member takes it for that, and its next keepalive brings it
+// back. This member has then judged the HELLO already, and the other one must not count it as a second one.
+func (w *Worker) cameWithHello(s *session.Session, at *session.Path) bool {
+	helloMs := at.Answered.Load()
+	isJudged := w.Now-helloMs > timing.CallTakes && s.Recovery.HasHelloAt(helloMs)
+	return w.Now-helloMs < timing.KeepaliveOverdue && !isJudged
 }
 
 // prove reports whether the peer has just proved that it receives on a path. If not, prove sends an ECHO, and the answer makes this member

@@ -142,7 +142,17 @@ func isJust(since int64) bool { return since >= 0 && since < 2*timing.KeepaliveO
 // HelloMs returns the time of the last HELLO without a cause.
 func (r *Record) HelloMs() int64 { return int64(r.hello.Load()) * timing.Second }
 
-// SetHelloMs takes that time from another member or process.
+// HasHelloAt reports whether a HELLO at a time was the last one without a cause.
+func (r *Record) HasHelloAt(ms int64) bool { return max(ms-r.HelloMs(), r.HelloMs()-ms) < sameHello }
+
+// RenewHello records a HELLO that another member judges. It keeps a recent one, because a call may have caused this one.
+func (r *Record) RenewHello(ms int64) {
+	if r.HelloMs() == 0 || ms-r.HelloMs() >= helloDueFrom {
+		r.SetHelloMs(ms)
+	}
+}
+
+// SetHelloMs takes the time of the last HELLO from another member or process.
 func (r *Record) SetHelloMs(ms int64) { r.hello.Store(uint32(ms / timing.Second)) }
 
 // NoteFormer records that the device may still have a path to another member.

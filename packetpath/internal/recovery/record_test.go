@@ -67,6 +67,23 @@ func TestWhichHelloIsARestart(t *testing.T) {
 	}
 }
 
+func TestWhichHelloOfAnArrivingClientIsKept(t *testing.T) {
+	for age, isRenewed := range map[time.Duration]bool{
+		10 * time.Second:  false, // a call has caused the new one
+		215 * time.Second: false,
+		225 * time.Second: true,
+		time.Hour:         true,
+	} {
+		var r Record
+		r.SetHelloMs(start)
+		now := start + age.Milliseconds()
+		r.RenewHello(now)
+		if r.HasHelloAt(now) != isRenewed || r.HasHelloAt(start) == isRenewed {
+			t.Errorf("with a HELLO of %v ago, the record has that of %d ms ago", age, now-r.HelloMs())
+		}
+	}
+}
+
 func TestAHelloAfterACallIsNoRestart(t *testing.T) {
 	var r Record
 	r.NoteCalled(start)
