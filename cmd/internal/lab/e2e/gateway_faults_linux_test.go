@@ -525,25 +525,20 @@ func TestGatewayThatDoesNotForward(t *testing.T) {
 	})
 }
 
-// playMac restarts a client from 1.14.1 on as one that names macOS as its system. It also adds the route to the next hop of an IPv6 range,
-// which that client would add, and the one for Linux cannot.
-func (o *office) playMac(c *container, target netip.Prefix) {
+// addRouteOfMac adds the route to the next hop of an IPv6 range. A client on macOS would add it, and the one for Linux cannot.
+func (o *office) addRouteOfMac(c *container, target netip.Prefix) {
 	o.Helper()
-	o.killClient(c)
-	c.must(`program=$(command -v zerotier-one); sed 's|linux/|macos/|' "$program" >/run/mac; chmod +x /run/mac
-		mount --bind /run/mac "$program"`)
-	c.start(o.planet)
 	id, _ := strconv.ParseUint(o.network, 16, 64)
 	subnet := nexthop.SubnetOf(nexthop.Routable(vl2.NetworkID(id), target))
-	c.until(`ip -6 route replace %s dev "$(%s get %s portDeviceName)"`, subnet, c.cli(), o.network)
+	c.must(`ip -6 route replace %s dev "$(%s get %s portDeviceName)"`, subnet, c.cli(), o.network)
 }
 
 // TestGatewayForIPv6: the next hop, the probes and the redirects work in IPv6, too, also under a policy and without a member.
 func TestGatewayForIPv6(t *testing.T) {
-	(&office{ownPorts: true}).run(t, func(o *office) {
+	(&office{ownPorts: true, mac: "tablet"}).run(t, func(o *office) {
 		const lan, printer = "fd07::/64", "fd07::1"
 		for _, c := range []*container{o.laptop, o.tablet} {
-			if _, namesSystem := c.try(`grep -q linux/ "$(command -v zerotier-one)"`); !namesSystem {
+			if _, namesSystem := c.try(`grep -q -e linux/ -e macos/ "$(command -v zerotier-one)"`); !namesSystem {
 				t.Skip("clients before 1.14.1 get no next hop in IPv6")
 			}
 		}
@@ -551,7 +546,7 @@ func TestGatewayForIPv6(t *testing.T) {
 			c.must("ip addr add fd07::%d/64 dev eth0 nodad", 1+10*i)
 		}
 		o.ctl("network set home --yes --add-assign rfc4193")
-		o.playMac(o.tablet, netip.MustParsePrefix(lan))
+		o.addRouteOfMac(o.tablet, netip.MustParsePrefix(lan))
 		o.invite(o.pi1, "--gateway "+lan)
 		o.invite(o.pi2, "--gateway "+lan)
 		reach := func(gateway *container) {

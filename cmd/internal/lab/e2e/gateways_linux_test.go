@@ -35,6 +35,9 @@ type office struct {
 	// ownPorts gives each device another port. If two share one, the router can show the member of a device another port than its
 	// partners, and the device gets no direct path.
 	ownPorts bool
+	// mac is the name of a device whose client, from 1.14.1 on, names macOS as its system. It does so from its first start: two members
+	// that knew different systems could send it different next hops for a new route, and it would keep the first.
+	mac string
 	// release has the programs that set the office up in place of today's; "": none.
 	release string
 
@@ -88,13 +91,13 @@ func (o *office) run(t *testing.T, f func(*office)) {
 	f(o)
 }
 
-// explainFailure logs the paths of the devices, and the mappings of the office's router, if the test has failed.
+// explainFailure logs the paths and routes of the devices, and the mappings of the office's router, if the test has failed.
 func (o *office) explainFailure() {
 	if !o.Failed() {
 		return
 	}
 	for _, c := range []*container{o.pi1, o.pi2, o.laptop, o.tablet} {
-		o.Log(c.try("cat /run/name; %s peers", c.cli()))
+		o.Log(c.try("cat /run/name; %s peers; ip route; ip -6 route", c.cli()))
 	}
 	o.Log(o.members[0].try("%s peer list", o.rootctl()))
 	o.Log(o.router.try("grep udp /proc/net/nf_conntrack"))
@@ -144,6 +147,10 @@ func (o *office) addDevice(name string, router *container, ip string, version in
 		o.Fatal(err)
 	}
 	c.must("echo %s >/run/name", name)
+	if name == o.mac {
+		c.must(`program=$(command -v zerotier-one); sed 's|linux/|macos/|' "$program" >/run/mac; chmod +x /run/mac
+			mount --bind /run/mac "$program"`)
+	}
 	c.start(o.planet)
 	return c
 }
