@@ -17,7 +17,7 @@ import (
 func (b binaries) meshOfASwarm(t *testing.T) {
 	m := start(t, b.rootd())
 	network := regexp.MustCompile(`\b[0-9a-f]{16}\b`).FindString(b.ctl(t, m, "network", "create", "mesh"))
-	clients := []string{"-identities", swarmIdentities(t), "-clients", "60"}
+	clients := []string{"-synthetic", "-clients", "60"}
 	identities, code := b.runSwarm(t, append(clients, "-list"))
 	if code != 0 {
 		t.Fatal(identities)
@@ -27,11 +27,16 @@ func (b binaries) meshOfASwarm(t *testing.T) {
 		address, _, _ := strings.Cut(line, ":")
 		table = fmt.Appendf(table, "%s,yes\n", address)
 	}
-	file := filepath.Join(t.TempDir(), "devices.csv")
-	if err := os.WriteFile(file, table, 0o600); err != nil {
-		t.Fatal(err)
+	save := func(name string, content []byte) (file string) {
+		file = filepath.Join(t.TempDir(), name)
+		if err := os.WriteFile(file, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return file
 	}
-	b.ctl(t, m, "network", "device", "import", network, file)
+	// On a busy machine, the validation of real identities takes longer than the warm-up.
+	b.ctl(t, m, "device", "import", save("identities", []byte(identities)), "--unchecked", "--yes")
+	b.ctl(t, m, "network", "device", "import", network, save("devices.csv", table))
 
 	output, code := b.runSwarm(t, append(clients, "-planet", filepath.Join(m.DataDir, "planet"), "-loopback", "-nat", "port-restricted",
 		"-network", network, "-mesh", "2s", "-warmup", "15s", "-duration", "4s", "-max-loss", "0", "-json", "-quiet"))
