@@ -7,6 +7,7 @@
 // Each group has two home members. Every member sends the subscriptions that it receives to both (likes.go), and asks both when
 // a client gathers. The group for ARP of an assigned address is an exception, because each new pair asks for one. The log has its owner.
 // Other subscribers are rare, such as a device that takes over the address, and all members keep them. So nobody needs to be asked.
+// One that has subscribed before the assignment, or before a member's start, is missing there until its next MULTICAST_LIKE.
 package multicast
 
 import (
