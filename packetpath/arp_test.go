@@ -36,7 +36,8 @@ func (c *client) gather(g vl1.Group) (members []vl1.Address) {
 // assignAddress makes a network in which a client has an address, and returns the group for ARP of that.
 func (l *lab) assignAddress(owner *client) vl1.Group {
 	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
-	device := network.Device{Network: lan, Address: owner.ID.Address, Authorized: true, Addresses: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}
+	assigned := []netip.Addr{netip.MustParseAddr("10.0.0.1")}
+	device := network.Device{Network: lan, Address: owner.ID.Address, Authorized: true, Addresses: assigned}
 	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceAddresses, To: device}}})
 	return vl1.Group{Network: uint64(lan), MAC: [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, ADI: 0x0a000001}
 }

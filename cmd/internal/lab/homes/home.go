@@ -18,7 +18,8 @@ type HomeOptions struct {
 
 	// Beside is a home whose LAN and IPv4 NAT this one shares. nil: it has its own.
 	Beside *Home
-	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do. An idle crowd has no peers, and saves that.
+	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do.
+	// An idle crowd has no peers, and saves that.
 	PushesLocal bool
 	// RelayBacksOff is for a relay whose kernel doubles the pause between two retransmissions without a limit.
 	RelayBacksOff bool

@@ -138,7 +138,8 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.StringVar(&s.Events, "events", "", "in place of the faults, run six and six members and the crowd through these `events`: "+
 		"all, none, or some of "+strings.Join(scenario.AllEvents(), ","))
 	flags.BoolVar(&s.HalfCores, "half-cores", false, "with -events: leave the members only the cores that the busiest one uses when idle")
-	flags.DurationVar(&s.Mesh, "mesh", 0, "with -events: each device of the crowd sends a request to a stranger once in this `time`, such as 15s")
+	flags.DurationVar(&s.Mesh, "mesh", 0,
+		"with -events: each device of the crowd sends a request to a stranger once in this `time`, such as 15s")
 	flags.StringVar(&o.test, "test", "", "run the tests of whole members that match this `regexp`, in place of the faults")
 	flags.BoolVar(&o.short, "short", false, "with -test: run the short form of the tests")
 	flags.Func("without", "send no resets for these `reasons`, separated by commas, to see what they are needed for", func(list string) error {

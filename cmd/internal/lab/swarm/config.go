@@ -141,8 +141,8 @@ func parseFlags(args []string, stderr io.Writer) (*config, error) {
 	fs.DurationVar(&c.joinEvery, "join-every", 10*time.Second,
 		"with -join: time between two requests for the configuration; real clients wait 1m")
 	fs.BoolVar(&c.configs, "configs", false, "instead of sending frames, ask the controller of -network for its configuration; refusals count as answers")
-	fs.DurationVar(&c.mesh, "mesh", 0, "instead of sending frames, each client joins -network, and once in this `time` asks for a stranger by ARP\n"+
-		"and sends it a request. A request counts as a frame, and is received when its answer comes")
+	fs.DurationVar(&c.mesh, "mesh", 0, "instead of sending frames, each client joins -network, and once in this `time` asks for a stranger\n"+
+		"by ARP and sends it a request. A request counts as a frame, and is received when its answer comes")
 	fs.DurationVar(&c.ramp, "ramp", 2*time.Second, "time over which the starts of the clients are spread")
 	fs.DurationVar(&c.warmup, "warmup", 5*time.Second, "time after the ramp before measuring starts")
 	fs.DurationVar(&c.duration, "duration", 0, "measure for this long; 0: until interrupted")

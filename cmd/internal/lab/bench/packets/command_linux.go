@@ -85,8 +85,8 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.IntVar(&c.otherClients, "other-clients", 50_000, "with -mix: the most clients for a root that is not rootd")
 	flags.BoolVar(&c.restart, "restart", false, "with -mix: restart rootd after half of the time")
 	flags.StringVar(&c.nats, "nat", "port-restricted", "with -mix and -members: the NATs in front of the devices, as for rootswarm")
-	flags.DurationVar(&c.mesh, "mesh", 0, "with -mix and -members: then let each device of the mix network send a request to a stranger once in this\n"+
-		"`time`, such as 15s, and measure again. The requests go on during -kill")
+	flags.DurationVar(&c.mesh, "mesh", 0, "with -mix and -members: then let each device of the mix network send a request to a stranger\n"+
+		"once in this `time`, such as 15s, and measure again. The requests go on during -kill")
 	flags.StringVar(&c.kill, "kill", "", "with -mix and -members: kill the `largest` member or the leader at the end, and time the failover")
 	flags.BoolVar(&c.atFirst, "at-first", false, "with -mix and -members: all devices stay at the first member, and no single one is measured")
 	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill: the longest wait for the member's devices")
