@@ -123,7 +123,7 @@ func Limits() []Limit {
 			applies: (*outage).followsWakeOnOldLinux, adds: 6 * time.Second,
 		},
 		{
-			Name: "hello-after-failover", Situation: "a device has come to its member without a handoff, as in a failover",
+			Name: "hello-after-failover", Situation: "a device has come to its member in a failover, or with only a keepalive",
 			Effect: "the member does not know when its regular HELLO is due. It may take that for a restart, and resets its partners once",
 		},
 		{
