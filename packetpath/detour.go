@@ -43,10 +43,16 @@ func (w *worker) detour(b []byte, hopByte int, from session.Origin, avoid table.
 		b[hopByte]--
 	}
 	// The log may name a member for a family that the receiver has dropped long ago. A packet that arrives twice does less harm.
-	if member == 0 || (avoid == w.Member && w.hasRootFor(dest)) {
+	if member == 0 || (avoid == w.Member && w.hasRootFor(dest) && !w.isThirdMember(dest, from)) {
 		w.pass(b, hopByte, w.Around.Via)
 	}
 	return true
+}
+
+// isThirdMember reports whether a member has handed over a datagram for a peer that the log does not have here. No way to the peer has
+// failed then, except that between two other members.
+func (w *worker) isThirdMember(peer vl1.Address, from session.Origin) bool {
+	return !from.Addr.IsValid() && w.MemberOf(peer, false) != w.Member && w.MemberOf(peer, true) != w.Member
 }
 
 // hasRootFor reports whether another root should get the packets for a peer. Those for strangers belong to an upstream that forwards.

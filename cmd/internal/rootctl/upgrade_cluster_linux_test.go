@@ -268,9 +268,8 @@ func TestTurnsLoseNothing(t *testing.T) {
 		}
 		c.settled("devel")
 		c.must(0, "restart is complete", append([]string{"restart"}, quickly...)...)
-		const copiesOneIn = 10_000 // a member that doubts a path sends by two ways
 		r := stop()
-		if r.Received != r.Sent || r.Sent == 0 || r.Twice > r.Sent/copiesOneIn || r.Redirects > 0 || !slices.Equal(epochs, c.epochs()) {
+		if r.Received != r.Sent || r.Sent == 0 || r.Twice > 0 || r.Redirects > 0 || !slices.Equal(epochs, c.epochs()) {
 			c.Errorf("clients noticed the turns: %+v; epochs %v, then %v", r, epochs, c.epochs())
 		}
 		if out := c.must(0, "", "network", "list"); strings.Contains(out, "upgrade-check") {
