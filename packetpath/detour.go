@@ -52,7 +52,7 @@ func (w *worker) detour(b []byte, hopByte int, from session.Origin, avoid table.
 // isThirdMember reports whether a member has handed over a datagram for a peer that the log does not have here. No way to the peer has
 // failed then, except that between two other members.
 func (w *worker) isThirdMember(peer vl1.Address, from session.Origin) bool {
-	return !from.Addr.IsValid() && w.MemberOf(peer, false) != w.Member && w.MemberOf(peer, true) != w.Member
+	return !from.Addr.IsValid() && !w.root.hasInLog(peer)
 }
 
 // hasRootFor reports whether another root should get the packets for a peer. Those for strangers belong to an upstream that forwards.
