@@ -11,8 +11,14 @@ import (
 // The client does not need the identities that it asks for. It only needs some packet before its path stops counting as alive. So a
 // keepalive that comes on time gets a NOP, and only every third does. Sends are most of what an idle device costs.
 
-// keepaliveAckEvery is the least time between two answers on a path. It is half a tick less than the ticks within [timing.Alive].
-const keepaliveAckEvery = timing.Alive/timing.Tick*timing.Tick - timing.Tick/2
+// The least times between two answers on a path.
+const (
+	// keepaliveAckEvery is half a tick less than the ticks within [timing.Alive].
+	keepaliveAckEvery = timing.Alive/timing.Tick*timing.Tick - timing.Tick/2
+	// slowAckEvery is for low-bandwidth mode, in which a path no longer counts as alive by the next keepalive anyway. The answer must only
+	// come before the client turns to TCP. If it is lost, the client opens a connection, and closes that at the next UDP packet.
+	slowAckEvery = timing.FallbackAfter - timing.SlowTick - timing.Tick
+)
 
 // handleKeepalive handles a direct request for the identity of a root. It returns false if the request must be answered with that identity.
 func (w *worker) handleKeepalive(s *session.Session, at *session.Path, root vl1.Address) (handled bool) {
@@ -36,12 +42,15 @@ func (w *worker) handleKeepalive(s *session.Session, at *session.Path, root vl1.
 	}
 	// The version and the planet of a client are unknown for minutes after a restart. But it has encrypted this packet for this root.
 	hasIdentity := hasPlanet || root == w.Self.Address
-	isOnTime := since > timing.Tick-timing.SameKeepalive && since <= timing.KeepaliveOverdue
+	isOnTime, ackEvery := since > timing.Tick-timing.SameKeepalive && since <= timing.KeepaliveOverdue, uint32(keepaliveAckEvery)
+	if s.Recovery.StaysSlow() && !at.TCP {
+		isOnTime, ackEvery = true, slowAckEvery
+	}
 	if !hasIdentity || !isOnTime {
 		at.Acked.Store(uint32(w.Now))
 		return false
 	}
-	if uint32(w.Now)-at.Acked.Load() >= keepaliveAckEvery && w.Now-at.Answered.Load() >= keepaliveAckEvery {
+	if uint32(w.Now)-at.Acked.Load() >= ackEvery && w.Now-at.Answered.Load() >= int64(ackEvery) {
 		at.Acked.Store(uint32(w.Now))
 		w.Seal(at.Origin, s, w.Packet(s.ID.Address, vl1.VerbNop))
 	}

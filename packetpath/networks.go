@@ -185,6 +185,8 @@ func (m *Messenger) send(s *session.Session, to session.Origin, p vl1.Packet) bo
 func (m *Messenger) sendUnasked(s *session.Session, at *session.Path, p vl1.Packet) bool {
 	if w := m.w; w.Link != nil && !w.AttachedHere(s, at.IsIPv6()) {
 		p.SetHops(1)
+	} else {
+		at.Acked.Store(uint32(w.Now))
 	}
 	return m.send(s, at.Origin, p)
 }

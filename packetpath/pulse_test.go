@@ -77,6 +77,47 @@ func TestAnswersToPulses(t *testing.T) {
 	}
 }
 
+// In low-bandwidth mode, a client must get a packet within a minute, or it turns to TCP.
+func TestAnswersToSlowPulses(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		pauses []int // s after each pulse
+		push   int   // the pulse, counted from 1, that a packet of the controller follows after 10 s; 0: none
+		want   string
+	}{
+		{"each second one is answered", []int{25, 25, 25, 25, 25, 25, 25}, 0, "I I - n - n -"},
+		{"a pulse is lost", []int{25, 25, 25, 50, 25, 25}, 0, "I I - n n -"},
+		{"another packet serves as an answer", []int{25, 25, 25, 25, 25, 25}, 3, "I I - - n -"},
+		{"an ordinary client was elsewhere", []int{5, 5, 25, 5, 5}, 0, "I - - I -"},
+		{"the mode ends", []int{25, 25, 25, 5, 5, 5, 5}, 0, "I I - n - - n"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inLab(t, nil, func(l *lab) {
+				c := l.client(1, "192.0.2.7:40000")
+				roots := l.publishRoots(1000, 1)
+				c.hello(nil)
+				c.answersTo() // answers the challenge
+				var got []string
+				for i, seconds := range tc.pauses {
+					next := time.Now().Add(time.Duration(seconds) * time.Second)
+					if i+1 == tc.push {
+						time.AfterFunc(10*time.Second, func() {
+							controller := l.root.NewMessenger()
+							controller.Push(roots[0], c.ID.Address, vl1.VerbUserMessage, nil)
+							controller.Flush()
+						})
+					}
+					got = append(got, c.answersTo(roots...))
+					time.Sleep(time.Until(next))
+				}
+				if got := strings.Join(got, " "); got != tc.want {
+					t.Errorf("answers %q, want %q", got, tc.want)
+				}
+			})
+		})
+	}
+}
+
 // publishRoots adds a planet with this root and others to the log, and returns their addresses.
 func (l *lab) publishRoots(timestamp uint64, n int) (roots []vl1.Address) {
 	l.Helper()

@@ -22,7 +22,7 @@ func (c *probedClient) liveWithPulseEvery(period time.Duration, minutes int) {
 
 func TestThePauseOfAStandbyFollowsTheClientAndItsNAT(t *testing.T) {
 	const ordinary, lowBandwidth = 5 * time.Second, 25 * time.Second
-	const usual, long = 20 * time.Second, 46 * time.Second // a visit comes every 5 s, and sends the ECHO early
+	const usual, long, longest = 20 * time.Second, 46 * time.Second, 97 * time.Second // a visit comes every 5 s, and sends the ECHO early
 	for _, c := range []struct {
 		name              string
 		level             string
@@ -31,7 +31,9 @@ func TestThePauseOfAStandbyFollowsTheClientAndItsNAT(t *testing.T) {
 		want              time.Duration
 	}{
 		{"an ordinary client", "8", ordinary, ordinary, time.Minute, usual},
-		{"low-bandwidth mode", "8", ordinary, lowBandwidth, time.Minute, long},
+		{"low-bandwidth mode", "8", ordinary, lowBandwidth, 2 * time.Minute, longest},
+		{"a NAT that stays open for much longer", "8", ordinary, lowBandwidth, time.Hour, longest},
+		{"a NAT that closes in the longest pause", "8", ordinary, lowBandwidth, time.Minute, long},
 		{"that mode has ended", "8", lowBandwidth, ordinary, time.Minute, usual},
 		{"a NAT that closes in the long pause", "8", ordinary, lowBandwidth, 30 * time.Second, usual},
 		{"the standby may be of level 7", "7", ordinary, lowBandwidth, time.Minute, usual},
@@ -47,7 +49,7 @@ func TestThePauseOfAStandbyFollowsTheClientAndItsNAT(t *testing.T) {
 
 				echoes := func() uint64 { return l.nodes[1].Root.Stats().Counters[packetpath.KeepWarmSent] }
 				began, echoesBefore, reopeningsBefore := time.Now(), echoes(), device.rendezvous
-				device.liveWithPulseEvery(c.keepalive, 10)
+				device.liveWithPulseEvery(c.keepalive, 30)
 				pause := time.Since(began) / time.Duration(max(1, echoes()-echoesBefore))
 				if (pause-c.want).Abs() > c.want/10 || device.rendezvous != reopeningsBefore {
 					t.Errorf("an ECHO every %v, want %v; the NAT was opened %d times more", pause, c.want, device.rendezvous-reopeningsBefore)

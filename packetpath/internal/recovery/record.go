@@ -74,6 +74,9 @@ func isSlowTick(since int64) bool {
 // IsSlow reports whether the client is in low-bandwidth mode.
 func (r *Record) IsSlow() bool { return r.has(flagSlow) }
 
+// StaysSlow reports whether more than one keepalive has shown that.
+func (r *Record) StaysSlow() bool { return r.has(flagSlow) && !r.has(flagRegular) }
+
 // CountAsKeepalive records the time of the regular HELLO, which takes the place of a keepalive.
 func (r *Record) CountAsKeepalive(ms int64) { r.keepalive.Store(uint32(ms)) }
 

@@ -10,26 +10,21 @@ type Mark uint16
 
 // The marks.
 const (
-	MarkAssumed     Mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see packetpath.Root.Reconnect
-	MarkHurried                      // its NAT had closed between two keep-alives, when it was last invited
-	MarkSlowed                       // it was told a long round trip, while this member was withdrawn
-	MarkCorrected                    // it has been told the true one since
-	MarkMeasured4                    // the handoff manager is measuring it in IPv4
-	MarkMeasured6                    // the same in IPv6
-	MarkProbed                       // this member probes it for another one
-	MarkUnrecorded                   // the log did not have it at the last check
-	MarkSentTwice                    // the redirect of its last handoff was repeated
-	MarkWaits                        // the handoff manager polls it
-	MarkIsProbe                      // it is not a client, but only tests the root
-	MarkLongPause                    // this member is its standby, and leaves twice the usual time between two ECHOs
-	MarkClosesEarly                  // its NAT has closed in such a pause
+	MarkAssumed    Mark = 1 << iota // the identity was taken over from another root, and is not validated yet: see packetpath.Root.Reconnect
+	MarkHurried                     // its NAT had closed between two keep-alives, when it was last invited
+	MarkSlowed                      // it was told a long round trip, while this member was withdrawn
+	MarkCorrected                   // it has been told the true one since
+	MarkMeasured4                   // the handoff manager is measuring it in IPv4
+	MarkMeasured6                   // the same in IPv6
+	MarkProbed                      // this member probes it for another one
+	MarkUnrecorded                  // the log did not have it at the last check
+	MarkSentTwice                   // the redirect of its last handoff was repeated
+	MarkWaits                       // the handoff manager polls it
+	MarkIsProbe                     // it is not a client, but only tests the root
 )
 
 // Has reports whether a mark is set.
 func (m *marks) Has(which Mark) bool { return m.bits.Load()&uint32(which) != 0 }
-
-// Of returns which of some marks are set.
-func (m *marks) Of(some Mark) Mark { return Mark(m.bits.Load()) & some }
 
 // SetNew sets a mark, and reports whether it was not set before.
 func (m *marks) SetNew(which Mark) bool {

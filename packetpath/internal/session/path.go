@@ -31,7 +31,7 @@ type Path struct {
 	Earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see core.Worker.RepeatChallenge)
 	EarlierID atomic.Uint64
 	Kept      stamp         // last packet of a kind that clients send only on paths that they keep (see Session.ShowsKeptPath)
-	Acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive
+	Acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive, or of a packet that serves as one
 	RTT       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
 	Credit    atomic.Int32  // bytes that it may get while it is not confirmed (see core.Worker.Afford)
 	Confirmed atomic.Bool   // the peer answered an ECHO here

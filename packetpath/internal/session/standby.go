@@ -9,6 +9,9 @@ type Standby struct {
 	Used       atomic.Int64         // ms, when something other than the keep-alives last needed the session
 	At         atomic.Pointer[Path] // where the peer answers, so it is confirmed; nil: nowhere
 	Challenged atomic.Pointer[Path] // the source of its last ECHO, until that has answered; may be nil
+
+	Doublings atomic.Uint32 // of the pause between two ECHOs
+	ClosedAt  atomic.Uint32 // the doublings at which the NAT has closed; 0: at none
 }
 
 // ReachesPeer reports whether the standby has a path on which the peer still answers. The last ECHO does not count, because its answer

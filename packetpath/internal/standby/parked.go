@@ -32,12 +32,9 @@ type parkedStandby struct {
 	echoID        atomic.Uint64 // 0: answered
 	echoed, heard atomic.Uint32 // low bits of the ms
 
-	suite vl1.Suite
-	marks session.Mark // those of parkedMarks that its session had
+	suite               vl1.Suite
+	doublings, closedAt uint8 // as in [session.Standby]
 }
-
-// parkedMarks are the marks that a parked standby keeps.
-const parkedMarks = session.MarkLongPause | session.MarkClosesEarly
 
 // msSince returns the time since one of the times of a parked standby. The goroutine that stored it may have read the clock later.
 func msSince(lowBits *atomic.Uint32, now int64) int64 {
@@ -79,7 +76,7 @@ func (t *parkedTable) each(shard int, f func(*parkedStandby)) {
 func (w *Worker) mayPark(s *session.Session, sb *session.Standby, at *session.Path) bool {
 	works := at.Missed.Load() == 0 && at.EchoID.Load() == 0 && sb.Challenged.Load() == nil && !s.IsHurried(w.Now)
 	isNeeded := w.Now-sb.Used.Load() < parkAfter || s.Marks.Has(session.MarkProbed) || s.Away(at.Addr.Addr(), w.Now) || s.Recovery.IsAwaited()
-	return works && !isNeeded && s.AnswersEcho() && !s.HasPaths() && w.staysParked(s.ID.Address, at.Origin)
+	return works && !isNeeded && !w.isTryingPause(sb) && s.AnswersEcho() && !s.HasPaths() && w.staysParked(s.ID.Address, at.Origin)
 }
 
 // staysParked reports whether this member is the successor for a peer whose own member works.
@@ -89,10 +86,10 @@ func (w *Worker) staysParked(peer vl1.Address, at session.Origin) bool {
 }
 
 // park replaces the session of a standby, if there is room.
-func (w *Worker) park(s *session.Session, at *session.Path) {
+func (w *Worker) park(s *session.Session, sb *session.Standby, at *session.Path) {
 	p := &parkedStandby{
 		peer: s.ID.Address, keyStart: [8]byte(s.ID.Key[:]), key: s.Key, at: at.Origin, partners: s.Partners.Load(),
-		suite: w.SuiteFor(s), marks: s.Marks.Of(parkedMarks),
+		suite: w.SuiteFor(s), doublings: uint8(sb.Doublings.Load()), closedAt: uint8(sb.ClosedAt.Load()),
 	}
 	p.echoed.Store(uint32(at.Echoed.Load()))
 	p.heard.Store(uint32(at.Heard.Load()))
@@ -141,10 +138,11 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 	sb.At.Store(at)
 	sb.Until.Store(now + StandbyFor)
 	sb.Used.Store(now)
+	sb.Doublings.Store(uint32(p.doublings))
+	sb.ClosedAt.Store(uint32(p.closedAt))
 
 	s := &session.Session{ID: vl1.Identity{Address: p.peer, Key: rec.Key}, Key: p.key}
 	s.TakeVersion(&rec)
-	s.Marks.Set(p.marks, true)
 	s.Heard.Store(at.Heard.Load())
 	s.Partners.Store(p.partners)
 	s.Standby.Store(sb)
@@ -153,7 +151,7 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 
 // keepParkedOpen is the visit of a parked standby. It keeps the NAT of the peer open, and leaves all else to the visit of its session.
 func (w *Worker) keepParkedOpen(p *parkedStandby) {
-	isCold := min(msSince(&p.heard, w.Now), msSince(&p.echoed, w.Now)) >= w.pause(p.marks&session.MarkLongPause != 0)
+	isCold := min(msSince(&p.heard, w.Now), msSince(&p.echoed, w.Now)) >= w.pause(uint32(p.doublings))
 	// A member that is behind may have lost the answer itself, and must not get more work from that.
 	hasMissedEcho := p.echoID.Load() != 0 && !w.IsBehind()
 	if hasMissedEcho || w.memberOfParked(p) == w.Member || (isCold && !w.staysParked(p.peer, p.at)) {

@@ -182,7 +182,7 @@ func (w *Worker) Become(from table.MemberID, f session.PeerFamily, kind byte) {
 	if roamed {
 		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
 	} else {
-		s.Marks.Set(session.MarkLongPause, kind == core.KindStandbyLongPause && mayPauseLong(s, w.Now))
+		w.choosePause(s, sb, kind == core.KindStandbyLongPause)
 	}
 	isSilentHere := !s.RelaysHere(w.Now) && s.HeardSince(f.V6, w.Now-session.ProveFor) == nil
 	left := roamed || isSilentHere
@@ -268,6 +268,7 @@ func (w *Worker) HandlePacket(s *session.Session, sb *session.Standby, p vl1.Pac
 			return s.Find(from) == nil // late or repeated, unless it answers an ECHO on a real path
 		}
 		at.Missed.Store(0)
+		w.lengthenPause(sb, at)
 		if !at.Confirmed.Swap(true) {
 			sb.At.Store(at)
 			sb.Challenged.CompareAndSwap(at, nil)
@@ -333,16 +334,16 @@ func (w *Worker) KeepOpen(s *session.Session) {
 	case at.Missed.Load() >= standbyMaxMissed && !w.isOnlyWay(s):
 		sb.At.Store(nil)
 		w.tellMember(s, at, core.KindStandbyEnded)
-		w.shortenPause(s, at)
+		w.shortenPause(s, sb, at)
 		if isOnline {
 			w.askToOpen(s, sb)
 		}
-	case w.needsEcho(s, at):
+	case w.needsEcho(s, sb, at):
 		at.Missed.Add(1)
 		w.Inc(stats.KeepWarmSent)
 		w.EchoAsRelayed(s, at)
 	case w.mayPark(s, sb, at):
-		w.park(s, at)
+		w.park(s, sb, at)
 	}
 }
 

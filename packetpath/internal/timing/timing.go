@@ -22,6 +22,8 @@ const (
 	PathExpiry  = 4*Minute + 3*Second // without a packet, after which it stops using a path (Constants.hpp:393)
 	PeerTimeout = 500 * Second        // the same, after which a root counts as the worst (Constants.hpp:512)
 
+	FallbackAfter = Minute // without any UDP packet, after which it connects to its TCP relay (../service/OneService.cpp:143)
+
 	PushWindow     = 30 * Second // without a redirect, after which it follows eight more (Constants.hpp:578)
 	EchoGap        = Second / 6  // between two ECHOs that it answers on a path (Path.hpp:305)
 	OldEchoGap     = Second      // the same before 1.6, for all paths of a root together (Constants.hpp:633)

@@ -87,9 +87,9 @@ func Limits() []Limit {
 		},
 		{
 			Name: "nat-closes-in-long-pause",
-			Situation: "a device in low-bandwidth mode has a NAT that closes within 50 s, and its member dies just when the standby " +
+			Situation: "a device in low-bandwidth mode has a NAT that closes within 100 s, and its member dies just when the standby " +
 				"[finds that out](#standbys), without a second cluster",
-			Effect:  "the device has no standby for up to 30 s. If its NAT admits no other member, it finds one by itself, after minutes",
+			Effect:  "the device has no standby for up to 60 s. If its NAT admits no other member, it finds one by itself, after minutes",
 			applies: (*outage).followsLongPause, measure: (*outage).untilNextHello,
 		},
 		{
