@@ -99,6 +99,26 @@ func TestRedirectGoesToTheSocketInUse(t *testing.T) {
 	})
 }
 
+// A client answers no ECHO just after another one on the same path, such as that of its standby.
+func TestIgnoredChallengeOfAnArrivalIsRepeatedSoon(t *testing.T) {
+	inSteeredLab(t, func(l *steeredLab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		l.wanted.Store(2)
+		c.awaitRedirect()
+		c.at = l.nodes[1]
+		c.hello(nil)
+		var challenges int
+		for end := time.Now().Add(700 * time.Millisecond); time.Now().Before(end); {
+			if b, from := c.datagramBefore(end); b != nil && from == c.at.V4 && len(b) == vl1.HeaderLen {
+				challenges++
+			}
+		}
+		if challenges != 2 {
+			t.Errorf("%d challenges within 0.7 s, want 2", challenges)
+		}
+	})
+}
+
 // The client may be cut off together with its former member, and then no log declares the target down.
 func TestCutOffMemberOffersItselfAfterAHandoff(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {

@@ -24,7 +24,9 @@ const MaxHops = 3
 // RepeatChallenge sends an ECHO, unless the last one was sent a moment ago. The answer to the last one still counts.
 func (w *Worker) RepeatChallenge(s *session.Session, at *session.Path) {
 	every := int64(ProveEvery)
-	if s.Protocol() < session.EchoUngated {
+	// A client that arrives at its standby ignores the first challenge if it has just answered an ECHO of that standby.
+	isSecond := !at.Confirmed.Load() && at.Earlier.Load() == 0
+	if s.Protocol() < session.EchoUngated || (isSecond && !w.IsBehind()) {
 		every = proveFaster
 	}
 	last := at.Echoed.Load()

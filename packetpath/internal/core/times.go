@@ -9,7 +9,7 @@ import (
 // Times, in ms.
 const (
 	ProveEvery   = 1_000   // ms between two ECHOs to a peer that must prove that it receives
-	proveFaster  = 400     // the same for clients that answer only one ECHO a second, from all members together
+	proveFaster  = 400     // the same if the client may have ignored the last one; old ones answer one a second, from all members together
 	hurriedPause = 4_000   // ms, so one with each visit of the maintenance loop
 	reopenedIn   = 3_000   // ms within which an ECHO counts as the answer to a request to open the NAT
 	ReopenFor    = 120_000 // ms of silence after which the client counts as offline
