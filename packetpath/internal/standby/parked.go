@@ -76,7 +76,7 @@ func (t *parkedTable) each(shard int, f func(*parkedStandby)) {
 func (w *Worker) mayPark(s *session.Session, sb *session.Standby, at *session.Path) bool {
 	works := at.Missed.Load() == 0 && at.EchoID.Load() == 0 && sb.Challenged.Load() == nil && !s.IsHurried(w.Now)
 	isNeeded := w.Now-sb.Used.Load() < parkAfter || s.Marks.Has(session.MarkProbed) || s.Away(at.Addr.Addr(), w.Now) || s.Recovery.IsAwaited()
-	return works && !isNeeded && !w.isTryingPause(sb) && s.AnswersEcho() && !s.HasPaths() && w.staysParked(s.ID.Address, at.Origin)
+	return works && !isNeeded && !w.willPauseLonger(sb, at) && s.AnswersEcho() && !s.HasPaths() && w.staysParked(s.ID.Address, at.Origin)
 }
 
 // staysParked reports whether this member is the successor for a peer whose own member works.
@@ -130,6 +130,7 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 	at.Confirmed.Store(true)
 	at.Heard.Store(now - msSince(&p.heard, now))
 	at.Echoed.Store(now - msSince(&p.echoed, now))
+	at.Earlier.Store(at.Heard.Load()) // it is not new
 	if id := p.echoID.Load(); id != 0 {
 		at.EchoID.Store(id)
 		at.Missed.Store(1)

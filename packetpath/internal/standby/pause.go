@@ -43,22 +43,26 @@ func (w *Worker) choosePause(s *session.Session, sb *session.Standby, isSlow boo
 	}
 }
 
-// isTryingPause reports whether the answer to the next ECHO will double the pause.
-func (w *Worker) isTryingPause(sb *session.Standby) bool {
-	return sb.Doublings.Load() > 0 && w.mayDouble(sb)
+// isNew reports whether a path has had only the ECHO that confirmed it. The next one comes after the usual pause: Linux keeps a mapping
+// for only 30 s until it has carried packets for more than two seconds.
+func isNew(at *session.Path) bool { return at.Earlier.Load() == 0 }
+
+// willPauseLonger reports whether a longer pause will follow the answer to the next ECHO.
+func (w *Worker) willPauseLonger(sb *session.Standby, at *session.Path) bool {
+	return sb.Doublings.Load() > 0 && (isNew(at) || w.mayDouble(sb))
 }
 
 // lengthenPause follows the answer to an ECHO. Call it before the path notes that packet.
 func (w *Worker) lengthenPause(sb *session.Standby, at *session.Path) {
 	doublings := sb.Doublings.Load()
-	if w.isTryingPause(sb) && at.Echoed.Load()-at.Heard.Load() >= w.pause(doublings) {
+	if doublings > 0 && w.mayDouble(sb) && at.Echoed.Load()-at.Heard.Load() >= w.pause(doublings) {
 		sb.Doublings.CompareAndSwap(doublings, doublings+1)
 	}
 }
 
 // needsEcho reports whether the path of a standby needs an ECHO. One without an answer is repeated as on any path.
 func (w *Worker) needsEcho(s *session.Session, sb *session.Standby, at *session.Path) bool {
-	if doublings := sb.Doublings.Load(); doublings > 0 && at.Missed.Load() == 0 {
+	if doublings := sb.Doublings.Load(); doublings > 0 && !isNew(at) && at.Missed.Load() == 0 {
 		return w.Now-max(at.Heard.Load(), at.Echoed.Load()) >= w.pause(doublings)
 	}
 	return w.Cold(s, at)

@@ -51,7 +51,7 @@ type NAT struct {
 	// symmetric NAT.
 	KeepsPorts bool
 	// Answered makes the NAT behave like the connection tracking of Linux, if it is not 0. It is the timeout, in ms, after the last datagram
-	// in either direction, once the remote endpoint has answered.
+	// in either direction, once the remote endpoint has answered. The datagrams of the first two seconds get only Timeout.
 	Answered int64
 
 	next int
@@ -69,6 +69,7 @@ type mapping struct {
 // opening lets a remote endpoint in.
 type opening struct {
 	to         netip.AddrPort
+	since      int64
 	until      int64
 	isAnswered bool
 }
@@ -111,13 +112,14 @@ func (m *mapping) opening(now int64, remote netip.AddrPort) *opening {
 		return &m.open[i]
 	}
 	m.open = slices.DeleteFunc(m.open, func(o opening) bool { return now > o.until })
-	m.open = append(m.open, opening{to: remote})
+	m.open = append(m.open, opening{to: remote, since: now})
 	return &m.open[len(m.open)-1]
 }
 
 func (n *NAT) renew(now int64, m *mapping, o *opening) {
+	const streamAfter = 2_000 // ms
 	o.until = now + n.Timeout
-	if o.isAnswered {
+	if o.isAnswered && now-o.since > streamAfter {
 		o.until = now + n.Answered
 	}
 	m.until = max(m.until, o.until)

@@ -92,9 +92,10 @@ func TestNATThatTracksConnections(t *testing.T) {
 	}{
 		"an early answer":            {[]int64{29}, true},
 		"a late answer":              {[]int64{31}, false},
-		"an answer keeps it longer":  {[]int64{1, 180}, true},
-		"but not for ever":           {[]int64{1, 182}, false},
-		"each arrival keeps it open": {[]int64{1, 100, 270}, true},
+		"an answer keeps it longer":  {[]int64{3, 182}, true},
+		"but not for ever":           {[]int64{3, 184}, false},
+		"each arrival keeps it open": {[]int64{3, 100, 270}, true},
+		"a short exchange does not":  {[]int64{1, 32}, false},
 	} {
 		nat := sim.NAT{Kind: sim.PortRestricted, KeepsPorts: true, Timeout: 30_000, Answered: 180_000}
 		outside, _ := nat.Out(0, local, remote)
