@@ -48,10 +48,9 @@ type Caller struct {
 	wg      sync.WaitGroup
 	started chan struct{} // closed by Run
 
-	mu     sync.Mutex // guards the following fields
-	ctx    context.Context
-	closed bool
-	slots  map[Target]*slot
+	mu    sync.Mutex // guards the following fields
+	ctx   context.Context
+	slots map[Target]*slot
 }
 
 // slot holds the connection to one member.
@@ -83,7 +82,6 @@ func (c *Caller) Run(ctx context.Context) error {
 	close(c.started)
 	<-ctx.Done()
 	c.mu.Lock()
-	c.closed = true
 	var conns []*callConn
 	for _, s := range c.slots {
 		if s.conn != nil {
@@ -147,7 +145,7 @@ func (c *Caller) connTo(ctx context.Context, to Target) (*callConn, error) {
 	}
 	for waited := false; ; waited = true {
 		c.mu.Lock()
-		if c.closed {
+		if c.ctx.Err() != nil {
 			c.mu.Unlock()
 			return nil, ErrClosed
 		}
@@ -205,7 +203,7 @@ func (c *Caller) dial(to Target, s *slot) {
 		return
 	}
 	k := newCallConn(conn, c.o.MaxInFlight)
-	if c.closed {
+	if c.ctx.Err() != nil {
 		k.end(ErrClosed)
 		return
 	}
