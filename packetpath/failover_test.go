@@ -34,8 +34,8 @@ func (l *lab) rescuers() udp.Conn {
 	return other
 }
 
-// rescue starts a failover at each member, which reaches clients through other roots.
-func (l *lab) rescue(via []netip.AddrPort) {
+// rescue starts a failover at each member, which reaches clients through other roots. The planet also lists those that are named.
+func (l *lab) rescue(via []netip.AddrPort, others ...vl1.Root) {
 	l.Helper()
 	var endpoints []netip.AddrPort
 	for _, n := range l.nodes {
@@ -43,7 +43,7 @@ func (l *lab) rescue(via []netip.AddrPort) {
 	}
 	w := &vl1.World{
 		Type: vl1.WorldPlanet, ID: 0xdecade, Timestamp: 1000, UpdateKey: l.PlanetKey.Public(),
-		Roots: []vl1.Root{{Identity: l.Self.Identity, Endpoints: endpoints}},
+		Roots: append([]vl1.Root{{Identity: l.Self.Identity, Endpoints: endpoints}}, others...),
 	}
 	w.Sign(l.PlanetKey)
 	l.Apply(&fsm.PublishPlanet{World: w.AppendBinary(nil)})
@@ -230,6 +230,52 @@ func TestAStrandedPeerGetsAnotherEcho(t *testing.T) {
 		l.Net.SetFate(nil)
 		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
 			c.next()
+		}
+		if n := l.sum(packetpath.Rescued); n != 1 {
+			t.Errorf("%d rescued", n)
+		}
+	})
+}
+
+// playRoot answers the probes of members, and returns the verb of the first packet that it should relay to a device. It returns false if
+// none comes in time.
+func (c *client) playRoot(device *client, within time.Duration) (vl1.Verb, bool) {
+	c.Helper()
+	end := time.Now().Add(within)
+	for b, from := c.datagramBefore(end); b != nil; b, from = c.datagramBefore(end) {
+		p := vl1.Packet(b)
+		if p.Dest() == device.ID.Address && vl1.Dearmor(p, &device.Key) == nil {
+			return p.Verb(), true
+		}
+		if p.Dest() != c.ID.Address || vl1.Dearmor(p, &c.Key) != nil {
+			continue
+		}
+		if answer := c.answerTo(p); answer != nil {
+			_, _ = c.out.Write([]udp.Message{{Buf: answer, N: len(answer), Addr: from}})
+		}
+	}
+	return 0, false
+}
+
+// A peer may be invited while its answer to a challenge is under way. That answer must count: a client ignores an ECHO just after another.
+func TestAnInvitationLeavesTheChallengeOpen(t *testing.T) {
+	inCluster(t, 2, func(o *packetpath.Options) { o.Handoffs = &lines{} }, func(l *lab) {
+		bob := l.clientAt(1, 2, otherRoot.String())
+		l.rescue([]netip.AddrPort{otherRoot}, vl1.Root{Identity: bob.ID.Identity, Endpoints: []netip.AddrPort{otherRoot}})
+		c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+		l.clientAt(1, 3, "192.0.2.8:40000").attach() // only a member with clients probes other roots
+		bob.playRoot(c, 20*time.Second)
+		l.lose(1)
+		bob.playRoot(c, time.Second) // the first redirect
+		bob.playRoot(c, 900*time.Millisecond)
+		c.at = l.nodes[1]
+		c.hello(nil)
+		if verb, _ := bob.playRoot(c, time.Second); verb != vl1.VerbRendezvous {
+			l.Fatalf("the next call is a %v, not an invitation", verb)
+		}
+
+		l.Net.SetFate(func(_, to netip.AddrPort, _ []byte) udptest.Fate { return udptest.Fate{Drop: to == c.addr} })
+		for c.next() != nil { // answers the challenge
 		}
 		if n := l.sum(packetpath.Rescued); n != 1 {
 			t.Errorf("%d rescued", n)

@@ -194,12 +194,8 @@ func (l *Loop) countEnd(d *device, orders recovery.SearchOrders) {
 
 // call sends the packets that make a stranded device come here.
 func (l *Loop) call(d *device, orders recovery.SearchOrders) {
-	if d.s != nil { // it may have come, and its first ECHO may be lost
-		for _, at := range d.s.AllPaths(nil) {
-			if !at.Confirmed.Load() && at.Heard.Load() > d.StrandedMs() {
-				l.RepeatChallenge(d.s, at)
-			}
-		}
+	for _, at := range d.newPaths() { // its first challenge may be lost
+		l.RepeatChallenge(d.s, at)
 	}
 	if orders == 0 {
 		return
@@ -223,6 +219,14 @@ func (l *Loop) call(d *device, orders recovery.SearchOrders) {
 	if orders&recovery.Invite != 0 && !placement.Drains(l.View.State(), l.Member) {
 		l.inviteStranded(d, s)
 	}
+}
+
+// newPaths returns the paths on which a stranded device has come, and has yet to answer its challenge.
+func (d *device) newPaths() []*session.Path {
+	if d.s == nil {
+		return nil
+	}
+	return slices.DeleteFunc(d.s.AllPaths(nil), func(at *session.Path) bool { return at.Confirmed.Load() || at.Heard.Load() <= d.StrandedMs() })
 }
 
 // prepare returns a session with the key of a stranded device, and its last endpoints. It returns nil if there is no key.
@@ -343,7 +347,8 @@ func (l *Loop) inviteStranded(d *device, s *session.Session) {
 	}
 	for i, had := range d.families {
 		v6 := i == 1
-		if had && s == d.s && s.HeardSince(v6, l.Now-heardHere) == nil && d.near == nil {
+		isChallenged := slices.ContainsFunc(d.newPaths(), func(at *session.Path) bool { return at.IsIPv6() == v6 }) // the answer must find its path
+		if had && s == d.s && s.HeardSince(v6, l.Now-heardHere) == nil && d.near == nil && !isChallenged {
 			s.Forget(v6) // on a confirmed path its ECHO would get an answer, and it would learn the path without its latency
 		}
 		if had {
