@@ -82,8 +82,12 @@ func (l *Loop) carryOutTests(d *device, orders [2]recovery.TestOrder) {
 		case recovery.Broken:
 			l.broken(s, at)
 		}
-		if !d.IsTesting(family) {
-			d.tested[family] = nil
+		if d.IsTesting(family) {
+			continue
+		}
+		d.tested[family] = nil
+		if s != nil {
+			s.Marks.Set(doubted[family], false)
 		}
 	}
 }

@@ -21,6 +21,8 @@ const (
 	MarkSentTwice                   // the redirect of its last handoff was repeated
 	MarkWaits                       // the handoff manager polls it
 	MarkIsProbe                     // it is not a client, but only tests the root
+	MarkDoubted4                    // a test of its IPv4 path is queued or runs
+	MarkDoubted6                    // the same in IPv6
 )
 
 // Has reports whether a mark is set.

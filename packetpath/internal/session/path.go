@@ -81,6 +81,11 @@ const DoubtAfter = 2
 // Unanswered reports whether the path is in doubt.
 func (at *Path) Unanswered() bool { return at.Missed.Load() >= DoubtAfter }
 
+// OwesTwoAnswers reports whether nothing has come on the path since its last two ECHOs.
+func (at *Path) OwesTwoAnswers() bool {
+	return at.EarlierID.Load() != 0 && at.Heard.Load() < at.Earlier.Load()
+}
+
 // Live returns the path, or nil if the peer has been silent on it for too long.
 func Live(at *atomic.Pointer[Path], now int64) *Path {
 	p := at.Load()
