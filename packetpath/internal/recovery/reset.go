@@ -22,8 +22,10 @@ type Line struct {
 	// MayBeClosed is set if the log counts its endpoint as closed, and the device has not just been heard there. Other members then take
 	// the device, and a HELLO would bring it back to the dead path.
 	MayBeClosed bool
-	// LacksRoundTrip is set if no other root answers, the device sends no keepalives here, and one of its paths has had no HELLO.
+	// LacksRoundTrip is set if one of the working paths of the device has had no HELLO.
 	LacksRoundTrip bool
+	// StaysWithDeadRoot is set if no other root answers, and the device sends no keepalives here.
+	StaysWithDeadRoot bool
 }
 
 // ResetOrder is the next step of a reset.
@@ -62,8 +64,9 @@ type reset struct {
 
 	sinceMs, dueMs int64
 
-	helloDueMs int64 // when a device that has lost its other root should have sent a keepalive; 0: it has lost none
-	hellosLeft int
+	helloDueMs   int64 // when a device that may have lost its other root gets [AskForHello], if it needs that; 0: it has lost none
+	hellosLeft   int
+	hasLostPaths bool // perhaps all those to the other root, which still answers this member
 
 	failures int   // resets in a row whose HELLOs got no answer
 	failedMs int64 // the last of them
@@ -98,7 +101,7 @@ func (r *reset) advance(f *Facts, o *Orders, now int64) (order ResetOrder) {
 	case sending:
 		order = r.send(&f.Line, now)
 	case idle:
-		order = r.expectKeepalive(&f.Line, now)
+		order = r.askForHello(&f.Line, now)
 	}
 	if r.phase != idle {
 		o.lookAt(r.dueMs)
@@ -119,9 +122,7 @@ func (r *reset) ask(f *Facts, now int64) ResetOrder {
 		return 0
 	case !line.MayBeClosed && (r.isOffer || line.ProvedMs >= r.sinceMs-provedLately):
 		r.serves = f.Owed
-		if r.serves.Has(RootFailed) {
-			r.helloDueMs, r.hellosLeft = now+timing.KeepaliveOverdue, helloTries
-		}
+		r.planHello(now)
 		r.enter(sending, now)
 		return r.retry(Send, SendAgain, now)
 	case now < r.dueMs:
@@ -160,12 +161,24 @@ func (r *reset) retry(first, again ResetOrder, now int64) ResetOrder {
 	return again
 }
 
-func (r *reset) expectKeepalive(line *Line, now int64) ResetOrder {
+// planHello follows a reset after which this root may be the only one that a device reaches. If the other root has failed, the next
+// keepalive shows whether the device has come. A broken path is noticed so late that there is no time to wait for that.
+func (r *reset) planHello(now int64) {
+	switch {
+	case r.serves.Has(FamilyBroken), r.serves.Has(OtherRootAsked):
+		r.helloDueMs, r.hellosLeft, r.hasLostPaths = now+RetryAfter, helloTries, true
+	case r.serves.Has(RootFailed):
+		r.helloDueMs, r.hellosLeft = now+timing.KeepaliveOverdue, helloTries
+	}
+}
+
+func (r *reset) askForHello(line *Line, now int64) ResetOrder {
+	needsHello := line.LacksRoundTrip && (line.StaysWithDeadRoot || r.hasLostPaths)
 	switch {
 	case r.helloDueMs == 0 || now < r.helloDueMs:
 		return 0
-	case !line.LacksRoundTrip || r.hellosLeft == 0:
-		r.helloDueMs = 0
+	case !needsHello || r.hellosLeft == 0:
+		r.helloDueMs, r.hasLostPaths = 0, false
 		return 0
 	}
 	r.helloDueMs = now + timing.CallTakes

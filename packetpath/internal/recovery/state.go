@@ -145,5 +145,8 @@ func (s *State) IsOffering() bool { return s.reset.isOffer && s.reset.phase != i
 // IsResetting reports whether any reset is under way.
 func (s *State) IsResetting() bool { return s.reset.phase != idle }
 
+// MayAskForHello reports whether a step needs [Line.LacksRoundTrip].
+func (s *State) MayAskForHello() bool { return s.reset.helloDueMs != 0 }
+
 // Reset returns the reason of the last reset, and all that it serves.
 func (s *State) Reset() (why Reason, serves Set) { return s.reset.reason, s.reset.serves }

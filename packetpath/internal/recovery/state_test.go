@@ -106,6 +106,18 @@ func TestStep(t *testing.T) {
 			[]moment{turn, at(20, answersEcho), at(40, answersHellos), {afterMs: 100, event: turn.event}},
 			"0 ask, 20 reset, 1020 done",
 		},
+		{
+			"a device that has lost a family has no round trip in the other one",
+			Facts{Line: Line{IsUsable: true, LacksRoundTrip: true}, Owed: FamilyBroken.Set()},
+			[]moment{turn, at(20, answersEcho), at(40, answersHellos), at(1100, func(f *Facts, _ int64) { f.Line.LacksRoundTrip = false })},
+			"0 ask, 20 peer_silent reset, 1020 done, 1020 hello",
+		},
+		{
+			"it has one",
+			Facts{Line: usable, Owed: FamilyBroken.Set()},
+			[]moment{turn, at(20, answersEcho), at(40, answersHellos)},
+			"0 ask, 20 peer_silent reset, 1020 done",
+		},
 
 		{
 			"a stranded device follows the offer of its standby", withStandby,

@@ -68,11 +68,13 @@ func (l *Loop) describeLine(d *device, at *session.Path) recovery.Line {
 		return recovery.Line{}
 	}
 	return recovery.Line{
-		IsUsable:       !d.s.Leaves(at, l.Now) && l.IsClient(d.s),
-		ProvedMs:       at.Proved.Load(),
-		HasAnswered:    at.EchoID.Load() == 0 && at.EarlierID.Load() == 0, // both of the last two HELLOs
-		MayBeClosed:    l.Now-at.Heard.Load() > recovery.RetryAfter && l.IsClosedFor(at),
-		LacksRoundTrip: l.pathWithoutRoundTrip(d.s) != nil,
+		IsUsable:    !d.s.Leaves(at, l.Now) && l.IsClient(d.s),
+		ProvedMs:    at.Proved.Load(),
+		HasAnswered: at.EchoID.Load() == 0 && at.EarlierID.Load() == 0, // both of the last two HELLOs
+		MayBeClosed: l.Now-at.Heard.Load() > recovery.RetryAfter && l.IsClosedFor(at),
+
+		LacksRoundTrip:    d.MayAskForHello() && l.pathWithoutRoundTrip(d.s) != nil,
+		StaysWithDeadRoot: !l.Around.HasOtherRoot() && !d.s.RelaysHere(l.Now),
 	}
 }
 
@@ -228,14 +230,18 @@ func (l *Loop) anyRootAddress(at *session.Path, v6 bool) (netip.Addr, bool) {
 
 // pathWithoutRoundTrip returns the path for [recovery.AskForHello], or nil if that would not help.
 func (l *Loop) pathWithoutRoundTrip(s *session.Session) *session.Path {
-	if l.Around.HasOtherRoot() || l.Around.IsWithdrawn || s.RelaysHere(l.Now) || !s.Settled() || !l.TestsPaths() {
+	if l.Around.IsWithdrawn || !s.Settled() || !l.TestsPaths() {
 		return nil
 	}
-	at := s.PathWithoutHello(l.Now - 2*timing.KeepaliveOverdue)
-	if at == nil || s.Leaves(at, l.Now) || !l.AttachedHere(s, at.IsIPv6()) {
-		return nil
+	for _, v6 := range [2]bool{false, true} {
+		if relayed := session.Live(s.Family(v6), l.Now); relayed == nil || relayed.Unanswered() || !l.AttachedHere(s, v6) {
+			continue
+		}
+		if at := s.PathWithoutHello(v6, l.Now-2*timing.KeepaliveOverdue); at != nil && !s.Leaves(at, l.Now) {
+			return at
+		}
 	}
-	return at
+	return nil
 }
 
 func (l *Loop) askForHello(s *session.Session) {

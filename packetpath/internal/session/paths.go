@@ -453,12 +453,12 @@ func (s *Session) Uses(from Origin, now int64) bool {
 	return at != nil && now-at.Heard.Load() < FreshEnough
 }
 
-// PathWithoutHello returns a confirmed UDP path with a packet since a time, on which this member has answered no HELLO, or nil.
-func (s *Session) PathWithoutHello(since int64) *Path {
+// PathWithoutHello returns a confirmed UDP path of a family with a packet since a time, on which this member has answered no HELLO, or nil.
+func (s *Session) PathWithoutHello(v6 bool, since int64) *Path {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range s.paths {
-		if p.Confirmed.Load() && !p.TCP && p.Heard.Load() >= since && p.Answered.Load() == 0 {
+		if p.Confirmed.Load() && !p.TCP && p.IsIPv6() == v6 && p.Heard.Load() >= since && p.Answered.Load() == 0 {
 			return p
 		}
 	}
