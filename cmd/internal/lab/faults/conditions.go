@@ -63,6 +63,11 @@ func (e *event) isFailure() bool {
 
 func (e *event) member() *Member { return e.machines[0].member }
 
+// isBetween reports whether a fault is on the link of two machines.
+func (e *event) isBetween(a, b *Machine) bool {
+	return (e.hits(a) && slices.Contains(e.others, b)) || (e.hits(b) && slices.Contains(e.others, a))
+}
+
 // failureOfOwnMember returns the failure of a member of the device with which the outage has begun.
 func (o *outage) failureOfOwnMember() *event {
 	return o.last(sameMoment, func(e *event) bool { return e.isFailure() && slices.Contains(e.users, o.device) })
@@ -96,14 +101,26 @@ func (o *outage) whileRelayIsCutOff() (longest time.Duration) {
 	return longest
 }
 
+func (o *outage) whileSurvivorsAreApart() (longest time.Duration) {
+	left := slices.DeleteFunc(slices.Clone(o.trial.fleet()), func(m *Member) bool { return m.State.Down })
+	if o.probe.To == nil || len(left) != 2 || left[0].Cluster != left[1].Cluster {
+		return 0
+	}
+	for _, e := range o.trial.events {
+		if e.is("cut") && e.isBetween(&left[0].Machine, &left[1].Machine) {
+			longest = max(longest, o.overlap(e.at, e.ended))
+		}
+	}
+	return longest
+}
+
 func (o *outage) whileTCPBacksOff() (longest time.Duration) {
 	if !o.device.OnlyTCP {
 		return 0
 	}
 	relay, device := &o.trial.Member(o.device.Relay).Machine, &o.device.Machine
 	for _, e := range o.trial.events {
-		isBetween := (e.hits(relay) && slices.Contains(e.others, device)) || (e.hits(device) && slices.Contains(e.others, relay))
-		if e.loss < heavyLoss || !isBetween {
+		if e.loss < heavyLoss || !e.isBetween(relay, device) {
 			continue
 		}
 		until := e.ended

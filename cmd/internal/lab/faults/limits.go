@@ -80,6 +80,12 @@ func Limits() []Limit {
 			applies: (*outage).followsTwoDeaths, measure: (*outage).untilNextHello,
 		},
 		{
+			Name: "survivors-apart", Situation: "only two members run, and they do not hear each other, without a second cluster",
+			Effect: "neither can tell whether the other one lives, so both offer themselves. Devices that end up at different ones " +
+				"reach each other only directly, until the cut ends or a third member runs",
+			applies: func(o *outage) bool { return o.whileSurvivorsAreApart() > 0 }, measure: (*outage).whileSurvivorsAreApart,
+		},
+		{
 			Name:      "no-standby-yet",
 			Situation: "a device's member dies seconds after the device has come to it, or after its standby has restarted, without a second cluster",
 			Effect:    "the device may have no standby yet. If its NAT admits no other member, it finds one by itself, after minutes",
