@@ -57,6 +57,27 @@ func TestAStandbyNeedsNoReminder(t *testing.T) {
 	})
 }
 
+// A gateway that returns has its standby renewed twice in a row, and may ignore the second challenge.
+func TestARenewedStandbyKeepsAPathThatHasJustAnswered(t *testing.T) {
+	withStandbys(t, 100, func(l *lab) {
+		device := startedBehindNAT(l.clientAt(0, 1, "192.0.2.7:40000"))
+		device.near = l.nodes[1].V4
+		device.live(time.Minute)
+		before, member := device.rendezvous, l.nodes[0].Root.NewMessenger()
+		for range 2 {
+			member.RenewStandby(device.ID.Address)
+			member.Flush()
+			device.liveFor(100 * time.Millisecond)
+		}
+		if device.rendezvous != before+2 {
+			t.Errorf("the NAT was opened %d times, want 2", device.rendezvous-before)
+		}
+		if !l.nodes[1].Root.NewMessenger().Probe(device.ID.Address) {
+			t.Error("the standby has no path")
+		}
+	})
+}
+
 func TestAStandbyIsAskedAgain(t *testing.T) {
 	tests := map[string]func(*lab, *probedClient){
 		"after its restart": func(l *lab, _ *probedClient) {

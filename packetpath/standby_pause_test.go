@@ -12,10 +12,15 @@ import (
 func (c *probedClient) liveWithPulseEvery(period time.Duration, minutes int) {
 	for range time.Duration(minutes) * time.Minute / period {
 		c.sendPulse()
-		for next := time.Now().Add(period); time.Now().Before(next); { // live may take 2 s more, and the period tells the mode
-			if b, from := c.datagramBefore(next); b != nil {
-				c.handle(b, from)
-			}
+		c.liveFor(period)
+	}
+}
+
+// liveFor is like live, which may take 2 s more.
+func (c *probedClient) liveFor(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		if b, from := c.datagramBefore(end); b != nil {
+			c.handle(b, from)
 		}
 	}
 }

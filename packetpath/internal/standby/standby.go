@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/packetpath/internal/placement"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -179,10 +180,11 @@ func (w *Worker) Become(from table.MemberID, f session.PeerFamily, kind byte) {
 	sb.Used.Store(w.Now)
 	s.Standby.Store(sb)
 	roamed := kind == core.KindStandbyAgain
-	if roamed {
-		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
-	} else {
+	switch at := sb.At.Load(); {
+	case !roamed:
 		w.choosePause(s, sb, kind == core.KindStandbyLongPause)
+	case at != nil && w.Now-at.Heard.Load() > timing.Jitter: // a client that has just answered may ignore another challenge
+		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
 	}
 	isSilentHere := !s.RelaysHere(w.Now) && s.HeardSince(f.V6, w.Now-session.ProveFor) == nil
 	left := roamed || isSilentHere
