@@ -167,9 +167,26 @@ func (j pushJudge) judge(p *configPush) string {
 
 // wasConfirmed reports whether the member had the confirmation of a push at some time.
 func (j pushJudge) wasConfirmed(p *configPush, by time.Time) bool {
-	return slices.ContainsFunc(j.arrivals, func(a arrival) bool {
-		return a.brings(p) && a.at.Add(inFlight).Before(by) && !slices.Contains(j.lostAnswers[p.device], a.at)
-	})
+	a, hasArrived := j.arrivalOf(p)
+	return hasArrived && a.at.Add(inFlight).Before(by) && !slices.Contains(j.lostAnswers[p.device], a.at)
+}
+
+// arrivalOf returns the arrival of a push. Several pushes may be on their way at once, so each arrival counts for one, the oldest first.
+func (j pushJudge) arrivalOf(p *configPush) (arrival, bool) {
+	left := slices.Clone(j.arrivals)
+	for _, other := range j.pushes {
+		if other.pushChannel != p.pushChannel {
+			continue
+		}
+		i := slices.IndexFunc(left, func(a arrival) bool { return a.brings(other) })
+		switch {
+		case i >= 0 && other == p:
+			return left[i], true
+		case i >= 0:
+			left = slices.Delete(left, i, i+1)
+		}
+	}
+	return arrival{}, false
 }
 
 // holds reports whether a reason is true. isOpen says that the member lacks the confirmation of its push before.
