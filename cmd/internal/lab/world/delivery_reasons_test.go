@@ -200,7 +200,9 @@ func (j pushJudge) holds(reason string, p, previous *configPush, isOpen bool) bo
 		knowsRoutes := previous != nil && !isOpen && !j.mayHaveForgotten(previous, p.at)
 		return j.followsSwitch(p.at, gatewayRounds+pushWithin) && !(p.hasRightRoutes && knowsRoutes)
 	case "reroute":
-		return !p.hasRightRoutes || isOpen
+		// A member that could not send the step after its interim one does not know that another member has sent it.
+		owesLastStep := p.isRetry && previous != nil && !previous.hasRightRoutes && !slices.Contains(previous.reasons, "reroute")
+		return !p.hasRightRoutes || isOpen || owesLastStep
 	}
 	return false
 }
