@@ -50,20 +50,22 @@ func (w *Worker) awaitFirstKeepalive(s *session.Session) {
 	}
 }
 
-// review compares a device with the failures, and has it reset if it is owed that and answers.
+// review compares a device with the failures, and has it reset if it is owed that and answers. One that has stopped answering gets one try
+// for each failure, because its path may work again.
 func (w *Worker) review(s *session.Session) {
 	at := s.WorkingPath(w.Now)
 	if at == nil {
 		return
 	}
-	latest := w.failures.Latest()
+	latest, hasNewReason := w.failures.Latest(), false
 	if due := w.failures.Concerning(&s.Recovery, !s.Settled(), w.Around.IsWithdrawn, w.Now); due != 0 && w.IsClient(s) {
 		if _, isElsewhere := w.Elsewhere(s.ID.Address, s); !isElsewhere { // each member has its own numbers
 			s.Recovery.Owe(due, false)
 			s.Recovery.SettleFailures(latest)
+			hasNewReason = true
 		}
 	}
-	if !at.Unanswered() {
+	if hasNewReason || !at.Unanswered() {
 		w.Remind(s)
 	}
 }
