@@ -237,15 +237,15 @@ func TestAStrandedPeerGetsAnotherEcho(t *testing.T) {
 	})
 }
 
-// playRoot answers the probes of members, and returns the verb of the first packet that it should relay to a device. It returns false if
+// playRoot answers the probes of members, and returns the verb of the first packet that it should relay to a device. It returns NOP if
 // none comes in time.
-func (c *client) playRoot(device *client, within time.Duration) (vl1.Verb, bool) {
+func (c *client) playRoot(device *client, within time.Duration) vl1.Verb {
 	c.Helper()
 	end := time.Now().Add(within)
 	for b, from := c.datagramBefore(end); b != nil; b, from = c.datagramBefore(end) {
 		p := vl1.Packet(b)
 		if p.Dest() == device.ID.Address && vl1.Dearmor(p, &device.Key) == nil {
-			return p.Verb(), true
+			return p.Verb()
 		}
 		if p.Dest() != c.ID.Address || vl1.Dearmor(p, &c.Key) != nil {
 			continue
@@ -254,7 +254,7 @@ func (c *client) playRoot(device *client, within time.Duration) (vl1.Verb, bool)
 			_, _ = c.out.Write([]udp.Message{{Buf: answer, N: len(answer), Addr: from}})
 		}
 	}
-	return 0, false
+	return vl1.VerbNop
 }
 
 // A peer may be invited while its answer to a challenge is under way. That answer must count: a client ignores an ECHO just after another.
@@ -270,7 +270,7 @@ func TestAnInvitationLeavesTheChallengeOpen(t *testing.T) {
 		bob.playRoot(c, 900*time.Millisecond)
 		c.at = l.nodes[1]
 		c.hello(nil)
-		if verb, _ := bob.playRoot(c, time.Second); verb != vl1.VerbRendezvous {
+		if verb := bob.playRoot(c, time.Second); verb != vl1.VerbRendezvous {
 			l.Fatalf("the next call is a %v, not an invitation", verb)
 		}
 

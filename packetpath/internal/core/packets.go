@@ -25,7 +25,7 @@ const MaxHops = 3
 func (w *Worker) RepeatChallenge(s *session.Session, at *session.Path) {
 	every := int64(ProveEvery)
 	// A client that arrives at its standby ignores the first challenge if it has just answered an ECHO of that standby.
-	isSecond := !at.Confirmed.Load() && at.Earlier.Load() == 0
+	isSecond := !at.Confirmed.Load() && !at.HadSecondEcho()
 	if s.Protocol() < session.EchoUngated || (isSecond && !w.IsBehind()) {
 		every = proveFaster
 	}

@@ -174,7 +174,7 @@ func (c *Manager) measureIfDue(state *fsm.State, s *session.Session, rec *table.
 		run.series = append(run.series, probeSeries{member: member})
 	}
 	c.runs[key] = run
-	s.Marks.Set(measuredMark(v6), true)
+	s.Marks.Set(session.MarkMeasured(v6), true)
 	return false
 }
 
@@ -201,13 +201,6 @@ func (c *Manager) explain(state *fsm.State, p *steer.Peer, rows []geo.RTT) steer
 }
 
 func gainsEnough(x steer.Explanation) bool { return x.Gain >= x.Need.Total }
-
-func measuredMark(v6 bool) session.Mark {
-	if v6 {
-		return session.MarkMeasured6
-	}
-	return session.MarkMeasured4
-}
 
 // advanceMeasurements adds the samples that have arrived, and runs the steps that are due.
 func (c *Manager) advanceMeasurements(state *fsm.State) {
@@ -241,7 +234,7 @@ func (run *measurementRun) add(sample rttSample) {
 }
 
 func (c *Manager) endRun(key session.PeerFamily) {
-	c.runs[key].s.Marks.Set(measuredMark(key.V6), false)
+	c.runs[key].s.Marks.Set(session.MarkMeasured(key.V6), false)
 	delete(c.runs, key)
 }
 
@@ -342,7 +335,7 @@ func (w *Worker) SampleFromMember(from table.MemberID, b []byte) {
 
 // queueSample passes a sample to the handoff manager, if that is measuring the peer.
 func (w *Worker) queueSample(s *session.Session, sample rttSample) {
-	if !s.Marks.Has(measuredMark(sample.V6)) || sample.ms > longestSample {
+	if !s.Marks.Has(session.MarkMeasured(sample.V6)) || sample.ms > longestSample {
 		return
 	}
 	select {
@@ -381,7 +374,7 @@ func (r *Handoffs) measurementOf(state *fsm.State, s *session.Session, v6 bool) 
 	if at == nil || !r.measures(state, s) || !r.shared.Rules.Of(state).AllProbe {
 		return placement.Measurement{}
 	}
-	out := placement.Measurement{Running: s.Marks.Has(measuredMark(v6))}
+	out := placement.Measurement{Running: s.Marks.Has(session.MarkMeasured(v6))}
 	if m := lastMeasurement(s, v6); m != nil && m.area == areaOf(at) {
 		out.RTT = m.rows
 		if own, _ := rowOf(m.rows, uint16(r.shared.Member)); m.failures > 0 {

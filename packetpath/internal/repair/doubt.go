@@ -87,7 +87,7 @@ func (l *Loop) carryOutTests(d *device, orders [2]recovery.TestOrder) {
 		}
 		d.tested[family] = nil
 		if s != nil {
-			s.Marks.Set(doubted[family], false)
+			s.Marks.Set(session.MarkDoubted(family == 1), false)
 		}
 	}
 }

@@ -226,7 +226,13 @@ func (d *device) newPaths() []*session.Path {
 	if d.s == nil {
 		return nil
 	}
-	return slices.DeleteFunc(d.s.AllPaths(nil), func(at *session.Path) bool { return at.Confirmed.Load() || at.Heard.Load() <= d.StrandedMs() })
+	isOld := func(at *session.Path) bool { return at.Confirmed.Load() || at.Heard.Load() <= d.StrandedMs() }
+	return slices.DeleteFunc(d.s.AllPaths(nil), isOld)
+}
+
+// hasNewPath reports whether one of [device.newPaths] is in an address family.
+func (d *device) hasNewPath(v6 bool) bool {
+	return slices.ContainsFunc(d.newPaths(), func(at *session.Path) bool { return at.IsIPv6() == v6 })
 }
 
 // prepare returns a session with the key of a stranded device, and its last endpoints. It returns nil if there is no key.
@@ -347,7 +353,7 @@ func (l *Loop) inviteStranded(d *device, s *session.Session) {
 	}
 	for i, had := range d.families {
 		v6 := i == 1
-		isChallenged := slices.ContainsFunc(d.newPaths(), func(at *session.Path) bool { return at.IsIPv6() == v6 }) // the answer must find its path
+		isChallenged := d.hasNewPath(v6) // the answer must find its path
 		if had && s == d.s && s.HeardSince(v6, l.Now-heardHere) == nil && d.near == nil && !isChallenged {
 			s.Forget(v6) // on a confirmed path its ECHO would get an answer, and it would learn the path without its latency
 		}

@@ -179,13 +179,10 @@ func (w *Worker) Meet(s *session.Session, partner vl1.Address) {
 // for as long as the path is broken.
 func (w *Worker) Doubt(s *session.Session, at *session.Path) {
 	isDue := w.Now-at.Echoed.Load() > doubtEvery || at.OwesTwoAnswers()
-	if isDue && w.MayDoubt(s, at) && s.Marks.SetNew(doubted[session.Family(at.Addr.Addr())]) {
+	if isDue && w.MayDoubt(s, at) && s.Marks.SetNew(session.MarkDoubted(at.IsIPv6())) {
 		w.test(s, at)
 	}
 }
-
-// doubted has the marks of a path in doubt, by address family.
-var doubted = [2]session.Mark{session.MarkDoubted4, session.MarkDoubted6}
 
 // MayDoubt reports whether a path can be tested, and has not failed already. Clients before 1.10.3 test their paths by themselves.
 func (w *Worker) MayDoubt(s *session.Session, at *session.Path) bool {

@@ -14,16 +14,22 @@ const (
 	MarkHurried                     // its NAT had closed between two keep-alives, when it was last invited
 	MarkSlowed                      // it was told a long round trip, while this member was withdrawn
 	MarkCorrected                   // it has been told the true one since
-	MarkMeasured4                   // the handoff manager is measuring it in IPv4
-	MarkMeasured6                   // the same in IPv6
+	markMeasured4                   // the handoff manager is measuring it in IPv4
+	markMeasured6                   // the same in IPv6
 	MarkProbed                      // this member probes it for another one
 	MarkUnrecorded                  // the log did not have it at the last check
 	MarkSentTwice                   // the redirect of its last handoff was repeated
 	MarkWaits                       // the handoff manager polls it
 	MarkIsProbe                     // it is not a client, but only tests the root
-	MarkDoubted4                    // a test of its IPv4 path is queued or runs
-	MarkDoubted6                    // the same in IPv6
+	markDoubted4                    // a test of its IPv4 path is queued or runs
+	markDoubted6                    // the same in IPv6
 )
+
+// MarkMeasured returns the mark of a peer that is being measured in an address family.
+func MarkMeasured(v6 bool) Mark { return [2]Mark{markMeasured4, markMeasured6}[Index(v6)] }
+
+// MarkDoubted returns the mark of a peer whose path in an address family is in doubt.
+func MarkDoubted(v6 bool) Mark { return [2]Mark{markDoubted4, markDoubted6}[Index(v6)] }
 
 // Has reports whether a mark is set.
 func (m *marks) Has(which Mark) bool { return m.bits.Load()&uint32(which) != 0 }

@@ -28,8 +28,8 @@ type Path struct {
 	Answered  atomic.Int64  // ms, last OK(HELLO)
 	Echoed    atomic.Int64  // ms, last ECHO
 	EchoID    atomic.Uint64 // packet ID of that ECHO as sent; 0: answered
-	Earlier   atomic.Int64  // the same for the ECHO before, if it was not answered first (see core.Worker.RepeatChallenge)
-	EarlierID atomic.Uint64
+	Earlier   atomic.Int64  // ms, the ECHO before; 0: there was none
+	EarlierID atomic.Uint64 // its packet ID; 0: answered (see core.Worker.RepeatChallenge)
 	Kept      stamp         // last packet of a kind that clients send only on paths that they keep (see Session.ShowsKeptPath)
 	Acked     atomic.Uint32 // low bits of the ms of the last answer to a keepalive, or of a packet that serves as one
 	RTT       atomic.Int32  // ms, of the last answered ECHO; 0: unknown
@@ -80,6 +80,9 @@ const DoubtAfter = 2
 
 // Unanswered reports whether the path is in doubt.
 func (at *Path) Unanswered() bool { return at.Missed.Load() >= DoubtAfter }
+
+// HadSecondEcho reports whether the path has had an ECHO after the one that was to confirm it.
+func (at *Path) HadSecondEcho() bool { return at.Earlier.Load() != 0 }
 
 // OwesTwoAnswers reports whether nothing has come on the path since its last two ECHOs.
 func (at *Path) OwesTwoAnswers() bool {

@@ -43,13 +43,9 @@ func (w *Worker) choosePause(s *session.Session, sb *session.Standby, isSlow boo
 	}
 }
 
-// isNew reports whether a path has had only the ECHO that confirmed it. The next one comes after the usual pause: Linux keeps a mapping
-// for only 30 s until it has carried packets for more than two seconds.
-func isNew(at *session.Path) bool { return at.Earlier.Load() == 0 }
-
 // willPauseLonger reports whether a longer pause will follow the answer to the next ECHO.
 func (w *Worker) willPauseLonger(sb *session.Standby, at *session.Path) bool {
-	return sb.Doublings.Load() > 0 && (isNew(at) || w.mayDouble(sb))
+	return sb.Doublings.Load() > 0 && (!at.HadSecondEcho() || w.mayDouble(sb))
 }
 
 // lengthenPause follows the answer to an ECHO. Call it before the path notes that packet.
@@ -60,9 +56,10 @@ func (w *Worker) lengthenPause(sb *session.Standby, at *session.Path) {
 	}
 }
 
-// needsEcho reports whether the path of a standby needs an ECHO. One without an answer is repeated as on any path.
+// needsEcho reports whether the path of a standby needs an ECHO. One without an answer is repeated as on any path. The second ECHO
+// comes after the usual pause: Linux keeps a mapping for only 30 s until it has carried packets for more than two seconds.
 func (w *Worker) needsEcho(s *session.Session, sb *session.Standby, at *session.Path) bool {
-	if doublings := sb.Doublings.Load(); doublings > 0 && !isNew(at) && at.Missed.Load() == 0 {
+	if doublings := sb.Doublings.Load(); doublings > 0 && at.HadSecondEcho() && at.Missed.Load() == 0 {
 		return w.Now-max(at.Heard.Load(), at.Echoed.Load()) >= w.pause(doublings)
 	}
 	return w.Cold(s, at)
