@@ -103,12 +103,12 @@ func (o *outage) whileRelayIsCutOff() (longest time.Duration) {
 
 func (o *outage) whileSurvivorsAreApart() (longest time.Duration) {
 	left := slices.DeleteFunc(slices.Clone(o.trial.fleet()), func(m *Member) bool { return m.State.Down })
-	if o.probe.To == nil || len(left) != 2 || left[0].Cluster != left[1].Cluster {
+	if o.probe.lastApart.IsZero() || len(left) != 2 || left[0].Cluster != left[1].Cluster {
 		return 0
 	}
 	for _, e := range o.trial.events {
 		if e.is("cut") && e.isBetween(&left[0].Machine, &left[1].Machine) {
-			longest = max(longest, o.overlap(e.at, e.ended))
+			longest = max(longest, min(o.overlap(e.at, e.ended), o.overlap(e.at, o.probe.lastApart)))
 		}
 	}
 	return longest

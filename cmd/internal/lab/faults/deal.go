@@ -140,6 +140,7 @@ func (t *Trial) watch(ctx context.Context, s *judge.Step, a Action, done <-chan 
 		case <-time.After(PingEvery):
 		}
 		unwell, outage := t.unwell()
+		t.noteApart(unwell)
 		if len(unwell) > 0 {
 			wellSince = time.Now()
 		}

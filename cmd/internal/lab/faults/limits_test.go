@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,7 @@ func TestManualHasTheLimits(t *testing.T) {
 
 // The stories show that each limit is recognized. These cases show that a limit does not excuse a situation that only looks like its own.
 func TestLimitsExcuseOnlyTheirSituations(t *testing.T) {
-	for _, c := range []struct{ name, before, fault, want string }{
+	for _, c := range []struct{ name, before, fault, nasAt, want string }{
 		{name: "a plain death", fault: "kill a1"},
 		{name: "a plain restart", fault: "restart laptop"},
 		{name: "a plain new address", fault: "renumber laptop"},
@@ -34,6 +35,9 @@ func TestLimitsExcuseOnlyTheirSituations(t *testing.T) {
 		{name: "two deaths beside a second cluster", fault: "kill a1 a2"},
 		{name: "two deaths without one", before: "kill b1", fault: "kill a1 a2", want: "member-and-standby-die"},
 		{name: "one death without one", before: "kill b1", fault: "kill a1"},
+		{name: "a cut between the devices' members", before: "kill b1", fault: "cut a1 from a2", nasAt: "a2", want: "survivors-apart"},
+		{name: "the same beside a second cluster", fault: "cut a1 from a2", nasAt: "a2"},
+		{name: "a cut at the member of both devices", before: "kill b1", fault: "cut a1 from a2"},
 		{name: "a death after heavy loss", before: "lose 30% between a1 and a2", fault: "kill a1", want: "death-after-loss"},
 		{name: "a death after light loss", before: "lose 5% between a1 and a2", fault: "kill a1"},
 		{name: "a death after loss elsewhere", before: "lose 30% between a2 and b1", fault: "kill a1"},
@@ -52,6 +56,8 @@ func TestLimitsExcuseOnlyTheirSituations(t *testing.T) {
 				const length = 15 * time.Second
 				time.Sleep(length)
 				probe := &Probe{From: trial.Device("laptop"), To: trial.Device("nas")}
+				probe.To.Via = trial.Member(cmp.Or(c.nasAt, "a1"))
+				trial.noteApart([]*Probe{probe})
 				got := trial.figureOf(probe, judge.Outage{Ended: time.Now(), Length: length})
 				if got.Limit != c.want {
 					t.Errorf("the limit is %q, want %q", got.Limit, c.want)

@@ -17,6 +17,8 @@ type Probe struct {
 
 	judged bool // an answer was owed in this step
 	barred bool // an answer was forbidden in this step
+
+	lastApart time.Time // when it last had no answer while its devices used different members
 }
 
 // AddProbes begins to expect answers at all devices. It returns the probes.
@@ -109,4 +111,15 @@ func (t *Trial) unwell() (probes []*Probe, longest time.Duration) {
 		}
 	}
 	return probes, longest
+}
+
+// noteApart notes which of some probes without an answer have their devices at different members.
+func (t *Trial) noteApart(unwell []*Probe) {
+	for _, p := range unwell {
+		if p.To != nil && t.serverOf(p.From, "") != t.serverOf(p.To, "") {
+			t.Lock()
+			p.lastApart = time.Now()
+			t.Unlock()
+		}
+	}
 }
