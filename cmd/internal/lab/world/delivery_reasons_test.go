@@ -201,10 +201,16 @@ func (j pushJudge) holds(reason string, p, previous *configPush, isOpen bool) bo
 		return j.followsSwitch(p.at, gatewayRounds+pushWithin) && !(p.hasRightRoutes && knowsRoutes)
 	case "reroute":
 		// A member that could not send the step after its interim one does not know that another member has sent it.
-		owesLastStep := p.isRetry && previous != nil && !previous.hasRightRoutes && !slices.Contains(previous.reasons, "reroute")
+		owesLastStep := p.isRetry && previous != nil && j.wasInterim(previous)
 		return !p.hasRightRoutes || isOpen || owesLastStep
 	}
 	return false
+}
+
+// wasInterim reports whether a push has arrived as the first of the two steps that change a wrong route.
+func (j pushJudge) wasInterim(p *configPush) bool {
+	a, hasArrived := j.arrivalOf(p)
+	return hasArrived && a.isInterim && !p.hasRightRoutes && !slices.Contains(p.reasons, "reroute")
 }
 
 // spend reports whether a change has not had its push on this channel yet. A push also covers all changes that its member must have known.

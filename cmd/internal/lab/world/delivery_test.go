@@ -203,6 +203,8 @@ type arrival struct {
 	from   netip.Addr
 	isPush bool
 	lost   []netip.Prefix // routes that it has taken away, although they were right
+
+	isInterim bool // it lacks a route that the device should have
 }
 
 // record is called with the lock of the device held.
@@ -213,6 +215,10 @@ func (m *deliveryModel) record(u *laptop, config vl2.Dictionary, from netip.Addr
 	a := arrival{at: time.Now(), device: u, from: from, isPush: isPush}
 	next := kernelRoutes{via: u.routes.via}
 	next.configure(config)
+	for target := range m.via {
+		_, hasRoute := next.via[target]
+		a.isInterim = a.isInterim || !hasRoute
+	}
 	// A request names its routes only by a digest. So a member cannot tell which of them are stale, and removes all.
 	namesStaleRoutes := !isPush && !maps.Equal(m.resolve(u), m.via)
 	for target, via := range u.routes.via {
