@@ -31,6 +31,7 @@ type bench struct {
 	hello  vl1.Packet // keep-alive of the first peer
 	echo   vl1.Packet
 	whois  vl1.Packet
+	gather vl1.Packet // of a group that needs two answers
 	frame  vl1.Packet // from the first peer to the second
 	first  vl1.Packet // HELLO of the second peer, which is in the log
 	plain  []byte
@@ -61,6 +62,10 @@ func newBench(tb testing.TB) *bench {
 	limits.HelloRate, limits.HelloBurst = 1e9, 1e9
 	limits.EchoRate, limits.EchoBurst, limits.WhoisRate, limits.WhoisBurst = 1e9, 1e9, 1e9, 1e9
 	limits.RelayFrom, limits.RelayTo = 0, 0
+	groups, large := NewGroupTable(GroupLimits{}), vl1.Gather{Group: vl1.Group{Network: 1}, Limit: 300}
+	for a := range vl1.Address(large.Limit) {
+		groups.Like(0x1000+a, large.Group, 1<<60)
+	}
 	addr := netip.MustParseAddrPort("192.0.2.1:9993")
 	socket := &logtest.Socket{Addr: addr}
 	sockets, err := Listen([]netip.AddrPort{addr}, 1, socket.Listen, udp.Options{})
@@ -69,7 +74,7 @@ func newBench(tb testing.TB) *bench {
 	}
 	r := New(Options{
 		Sockets:  sockets,
-		Identity: ids[0], View: view, Sink: logtest.Sink{}, Groups: NewGroupTable(GroupLimits{}), Limits: limits,
+		Identity: ids[0], View: view, Sink: logtest.Sink{}, Groups: groups, Limits: limits,
 		Prediction: Prediction{First: 9950, Last: 9981, Listen: socket.Listen},
 	})
 	b := &bench{w: r.newWorker(0), socket: socket, plain: make([]byte, vl1.MaxPacket)}
@@ -96,6 +101,8 @@ func newBench(tb testing.TB) *bench {
 		vl1.Armor(b.echo, &key, vl1.SuiteSalsa)
 		b.whois = vl1.AppendWhois(vl1.NewPacket(nil, 4, ids[0].Address, ids[1].Address, vl1.VerbWhois), ids[2].Address)
 		vl1.Armor(b.whois, &key, vl1.SuiteSalsa)
+		b.gather = vl1.AppendMulticastGather(vl1.NewPacket(nil, 6, ids[0].Address, ids[1].Address, vl1.VerbMulticastGather), &large)
+		vl1.Armor(b.gather, &key, vl1.SuiteSalsa)
 	}
 	b.frame = vl1.NewPacket(nil, 5, ids[2].Address, ids[1].Address, vl1.VerbFrame)
 	b.frame = append(b.frame, make([]byte, 172)...)
@@ -209,7 +216,7 @@ func (b *bench) close(tb testing.TB, more int) {
 
 func doesNotAllocate(t *testing.T, b *bench) {
 	t.Helper()
-	for name, p := range map[string]vl1.Packet{"HELLO": b.hello, "ECHO": b.echo, "WHOIS": b.whois, "relay": b.frame} {
+	for name, p := range map[string]vl1.Packet{"HELLO": b.hello, "ECHO": b.echo, "WHOIS": b.whois, "GATHER": b.gather, "relay": b.frame} {
 		for _, s := range b.w.root.sessionsForTest() {
 			for _, at := range s.AllPaths(nil) {
 				at.Heard.Store(b.w.Now + 1e9)

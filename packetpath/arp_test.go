@@ -2,6 +2,7 @@ package packetpath_test
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"testing"
@@ -11,27 +12,6 @@ import (
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/vl1"
 )
-
-// gather returns the members of a group in all answers, sorted.
-func (c *client) gather(g vl1.Group) (members []vl1.Address) {
-	c.Helper()
-	c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), &vl1.Gather{Group: g, Limit: 33}))
-	for p := c.next(); p != nil; p = c.next() {
-		verb, _, body, err := vl1.DecodeOK(p)
-		if err != nil || verb != vl1.VerbMulticastGather {
-			continue
-		}
-		answer, err := vl1.DecodeOKGather(body)
-		if err != nil {
-			c.Fatal(err)
-		}
-		for i := range answer.Members.Len() {
-			members = append(members, answer.Members.At(i))
-		}
-	}
-	slices.Sort(members)
-	return slices.Compact(members)
-}
 
 // assignAddress makes a network in which a client has an address, and returns the group for ARP of that.
 func (l *lab) assignAddress(owner *client) vl1.Group {
@@ -64,7 +44,7 @@ func TestARPFindsEachUserOfAnAddress(t *testing.T) {
 			for i := range members {
 				asker := l.clientAt(i, 3+i, fmt.Sprintf("192.0.2.%d:1", 3+i)).attach()
 				before := messages()
-				if got := asker.gather(group); !slices.Equal(got, want) {
+				if got := slices.Sorted(maps.Keys(asker.gather(group, 33))); !slices.Equal(got, want) {
 					t.Errorf("level %s, member %d: %v, want %v", level, i+1, got, want)
 				}
 				if n := messages() - before; (n > 0) != asksOthers {

@@ -61,9 +61,7 @@ func TestLongAnswersToGathersAreLimited(t *testing.T) {
 	groups, limits := packetpath.NewGroupTable(packetpath.GroupLimits{}), packetpath.DefaultLimits()
 	inLab(t, func(o *packetpath.Options) { o.Groups = groups }, func(l *lab) {
 		c, all := l.client(1, "192.0.2.7:40000").attach(), &vl1.Gather{Group: vl1.Group{Network: 1}, Limit: 1000}
-		for a := range vl1.Address(300) {
-			groups.Like(0x1000+a, all.Group, 1<<60)
-		}
+		fillGroup(groups, all.Group, 2*limits.GatherMax) // each answer is full
 		id := c.send(vl1.AppendMulticastGather(c.Packet(vl1.VerbMulticastGather), all))
 		first, err := vl1.DecodeOKGather(c.ok(vl1.VerbMulticastGather, id))
 		size := emptyAnswer + first.Members.Len()*vl1.AddressLen

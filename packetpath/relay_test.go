@@ -443,22 +443,7 @@ func TestMulticastAcrossMembers(t *testing.T) {
 		synctest.Wait()
 		asker := clients[0]
 		for _, g := range all {
-			id := asker.send(vl1.AppendMulticastGather(asker.Packet(vl1.VerbMulticastGather), &vl1.Gather{Group: g, Limit: 33}))
-			got := map[vl1.Address]bool{}
-			for p := asker.next(); p != nil; p = asker.next() {
-				_, re, body, err := vl1.DecodeOK(p)
-				if err != nil || re != id {
-					t.Fatalf("%v, in re %x", err, re)
-				}
-				m, err := vl1.DecodeOKGather(body)
-				if err != nil || m.Group != g {
-					t.Fatalf("%+v, %v", m, err)
-				}
-				for i := range m.Members.Len() {
-					got[m.Members.At(i)] = true
-				}
-			}
-			if len(got) != 4 || got[asker.ID.Address] {
+			if got := asker.gather(g, 33); len(got) != 4 || got[asker.ID.Address] > 0 {
 				t.Errorf("group %d: %v", g.ADI, got)
 			}
 			time.Sleep(time.Second)

@@ -18,7 +18,6 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/placement"
@@ -45,8 +44,11 @@ func New(shared *core.Shared, subscriptions *GroupTable) *Groups {
 type Worker struct {
 	*core.Worker
 	*Groups
-	likeMessage [bundle.MaxBody]byte // subscriptions, to another member
+	outgoing [gatheredHead + MaxGathered*vl1.AddressLen]byte // the message to another member that is being built
 }
+
+// gatheredHead is the length of a [core.KindGathered] without its members: the asker, the ID of its request, the group and its size.
+const gatheredHead = vl1.AddressLen + 8 + vl1.GroupLen + 4
 
 // Gather answers with members of a multicast group.
 func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) {
@@ -55,21 +57,24 @@ func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) {
 		w.Inc(stats.BadPacket)
 		return
 	}
-	l := &w.Limits
+	r := w.newRequest(s.ID.Address, &g, w.answersFor(s))
 	if !w.takeGathers(s, 1) {
 		return
 	}
 	if w.Budget == core.Unlimited {
-		w.gatherAtHome(s.ID.Address, p.ID(), &g.Group, gatherLimit(l, &g))
+		w.gatherAtHome(&r, p.ID())
 	}
 	var space [MaxGathered]vl1.Address
-	total, members := w.Gathered(s.ID.Address, &g, space[:0])
-	if len(members) == 0 {
-		return
-	}
-	w.chargeGathered(s, len(members))
-	reply := vl1.AppendOKGather(w.Packet(s.ID.Address, vl1.VerbOK), p.ID(), g.Group, uint32(total), members)
-	if w.Answer(from, s, reply) {
+	for answer := range maxAnswers {
+		total, members := w.members(&r, answer, space[:0])
+		if len(members) == 0 {
+			return
+		}
+		w.chargeGathered(s, len(members))
+		reply := vl1.AppendOKGather(w.Packet(s.ID.Address, vl1.VerbOK), p.ID(), g.Group, uint32(total), members)
+		if !w.Answer(from, s, reply) {
+			return
+		}
 		w.Inc(stats.GatherAnswered)
 	}
 }
@@ -91,19 +96,10 @@ func (w *Worker) chargeGathered(s *session.Session, addresses int) {
 	s.Gathers.Charge(addresses/addressesPerGather, w.Limits.GatherRate)
 }
 
-// Gathered appends the members of a group that this member knows.
+// Gathered appends the members of a group that this member knows, as many as fit into one answer.
 func (w *Worker) Gathered(asker vl1.Address, g *vl1.Gather, space []vl1.Address) (total int, members []vl1.Address) {
-	want := gatherLimit(&w.Limits, g)
-	total, members = w.Subscriptions.Gather(g.Group, asker, want, w.Now, w.Random.Uint64(), space)
-	if a, ok := w.resolver(&g.Group, asker); ok && !slices.Contains(members, a) {
-		total, members = total+1, append(members[:min(len(members), max(want, 1)-1)], a)
-	}
-	return total, members
-}
-
-// gatherLimit returns how many members an answer may have.
-func gatherLimit(l *limiter.Limits, g *vl1.Gather) int {
-	return min(int(min(g.Limit, MaxGathered)), l.GatherMax) // a limit of 2^31 or more is negative as an int of 32 bits
+	r := w.newRequest(asker, g, 1)
+	return w.members(&r, 0, space)
 }
 
 // homes returns the members that keep a multicast group: the two that win rendezvous hashing over all members that are up. When a member
@@ -141,8 +137,8 @@ func isForARP(g *vl1.Group) bool {
 }
 
 // gatherAtHome asks the homes of the group. This member passes each of their answers to the client as one more OK.
-func (w *Worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group, limit int) {
-	state := w.View.State()
+func (w *Worker) gatherAtHome(r *request, requestID uint64) {
+	state, g := w.View.State(), &r.group
 	if w.Link == nil || len(state.Members) < 2 {
 		return
 	}
@@ -154,9 +150,8 @@ func (w *Worker) gatherAtHome(asker vl1.Address, requestID uint64, g *vl1.Group,
 		if m == w.Member || m == 0 {
 			continue
 		}
-		var space [64]byte
-		b := binary.BigEndian.AppendUint64(asker.Append(space[:0]), requestID)
-		w.Notify(m, core.KindGather, binary.BigEndian.AppendUint16(g.Append(b), uint16(limit)))
+		b := binary.BigEndian.AppendUint64(r.asker.Append(w.outgoing[:0]), requestID)
+		w.Notify(m, core.KindGather, binary.BigEndian.AppendUint16(g.Append(b), uint16(r.limit)))
 	}
 }
 
@@ -165,26 +160,26 @@ func (w *Worker) GatherForMember(from table.MemberID, b []byte) {
 	if len(b) != vl1.AddressLen+8+vl1.GroupLen+2 {
 		return
 	}
-	g := vl1.GroupList(b[13:]).At(0)
+	g := vl1.Gather{Group: vl1.GroupList(b[13:]).At(0), Limit: uint32(binary.BigEndian.Uint16(b[31:]))}
+	r := w.newRequest(vl1.AddressFrom(b), &g, maxAnswers)
 	var space [MaxGathered]vl1.Address
-	limit := min(int(binary.BigEndian.Uint16(b[31:])), w.Limits.GatherMax, len(space))
-	total, members := w.Subscriptions.Gather(g, vl1.AddressFrom(b), limit, w.Now, w.Random.Uint64(), space[:0])
-	if len(members) == 0 {
-		return
+	for answer := range maxAnswers {
+		total, members := w.subscribers(&r, answer, space[:0])
+		if len(members) == 0 {
+			return
+		}
+		reply := append(w.outgoing[:0], b[:13+vl1.GroupLen]...)
+		reply = binary.BigEndian.AppendUint32(reply, uint32(total))
+		for _, m := range members {
+			reply = m.Append(reply)
+		}
+		w.Notify(from, core.KindGathered, reply)
 	}
-	var body [1400]byte
-	reply := append(body[:0], b[:13+vl1.GroupLen]...)
-	reply = binary.BigEndian.AppendUint32(reply, uint32(total))
-	for _, m := range members {
-		reply = m.Append(reply)
-	}
-	w.Notify(from, core.KindGathered, reply)
 }
 
 // GatheredAtMember passes a [core.KindGathered] on to the client that has asked.
 func (w *Worker) GatheredAtMember(b []byte) {
-	const head = vl1.AddressLen + 8 + vl1.GroupLen + 4
-	if len(b) < head {
+	if len(b) < gatheredHead {
 		return
 	}
 	s := w.Sessions.Get(vl1.AddressFrom(b))
@@ -197,7 +192,7 @@ func (w *Worker) GatheredAtMember(b []byte) {
 	}
 	var space [MaxGathered]vl1.Address
 	members := space[:0]
-	for m := b[head:]; len(m) >= vl1.AddressLen && len(members) < len(space); m = m[vl1.AddressLen:] {
+	for m := b[gatheredHead:]; len(m) >= vl1.AddressLen && len(members) < len(space); m = m[vl1.AddressLen:] {
 		members = append(members, vl1.AddressFrom(m))
 	}
 	isAllowed := w.takeGathers(s, 0) // the peer may have sent many requests before the first answer was charged

@@ -80,7 +80,7 @@ func isAuthorized(state *fsm.State, id uint64, peer vl1.Address) bool {
 func (w *Worker) likeEverywhere(state *fsm.State, peer vl1.Address, g *vl1.Group) {
 	for i := range state.Members {
 		if m := &state.Members[i]; m.Status == fsm.StatusUp && m.ID != w.Member {
-			w.queueLike(m.ID, g.Append(peer.Append(w.likeMessage[:0])))
+			w.queueLike(m.ID, g.Append(peer.Append(w.outgoing[:0])))
 		}
 	}
 }
@@ -92,7 +92,7 @@ func (w *Worker) likeAtHomes(peer vl1.Address, groups []homedGroup) {
 			if home == 0 || home == w.Member {
 				continue
 			}
-			message := peer.Append(w.likeMessage[:0])
+			message := peer.Append(w.outgoing[:0])
 			for j := i; j < len(groups); j++ {
 				if place := slices.Index(groups[j].homes[:], home); place >= 0 {
 					groups[j].homes[place] = 0

@@ -157,34 +157,62 @@ func (t *GroupTable) Gather(g vl1.Group, asker vl1.Address, limit int, now int64
 	s := t.shard(g.Network)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	gr := s.groups[g]
-	if gr == nil {
-		return 0, out
-	}
-	t.expire(s, g, gr, now)
-	total = len(gr.members)
-
-	// The members without the asker have the numbers 0 to n-1: those after the asker move up by one.
-	n, gap := total, total
-	if i, ok := gr.find(asker); ok {
-		n, gap = total-1, int(i)
-	}
-	member := func(i int) vl1.Address {
-		if i >= gap {
-			i++
-		}
-		return gr.members[i].peer
-	}
+	total, all := t.othersIn(s, g, asker, now)
 	// Floyd's sampling: step j picks one of 0 to j, or j itself if that one is chosen already. It needs no memory but the answer, which is
 	// short enough to search.
-	for j := max(0, n-min(max(limit, 0), MaxGathered)); j < n; j++ {
-		pick := member(int(below(&rnd, uint64(j)+1)))
+	for j := max(0, all.count-min(max(limit, 0), MaxGathered)); j < all.count; j++ {
+		pick := all.at(int(below(&rnd, uint64(j)+1)))
 		if slices.Contains(out, pick) {
-			pick = member(j)
+			pick = all.at(j)
 		}
 		out = append(out, pick)
 	}
 	return total, out
+}
+
+// gatherRange is [GroupTable.Gather] for a choice that needs several calls. It counts the members from one that rnd picks, and returns those
+// with the numbers from to to-1. With the same rnd, no two ranges share a member, unless the group changes between the calls.
+func (t *GroupTable) gatherRange(g vl1.Group, asker vl1.Address, from, to int, now int64, rnd uint64, out []vl1.Address) (
+	total int, members []vl1.Address,
+) {
+	out = out[:0]
+	s := t.shard(g.Network)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	total, all := t.othersIn(s, g, asker, now)
+	first := int(below(&rnd, uint64(all.count)))
+	for i := from; i < min(to, all.count); i++ {
+		out = append(out, all.at((first+i)%all.count))
+	}
+	return total, out
+}
+
+// others are the members of a group without one peer. They have the numbers 0 to count-1.
+type others struct {
+	members []subscriber
+	count   int
+	gap     int // the index of that peer in members
+}
+
+func (o others) at(i int) vl1.Address {
+	if i >= o.gap {
+		i++
+	}
+	return o.members[i].peer
+}
+
+// othersIn returns the size of a group, and its members without the asker. They are valid while s stays locked.
+func (t *GroupTable) othersIn(s *groupShard, g vl1.Group, asker vl1.Address, now int64) (total int, all others) {
+	gr := s.groups[g]
+	if gr == nil {
+		return 0, others{}
+	}
+	t.expire(s, g, gr, now)
+	total = len(gr.members)
+	if i, ok := gr.find(asker); ok {
+		return total, others{members: gr.members, count: total - 1, gap: int(i)}
+	}
+	return total, others{members: gr.members, count: total, gap: total}
 }
 
 // below returns a number from 0 to n-1 and advances the state (splitmix64; the bias of the product is below 2^-40).
