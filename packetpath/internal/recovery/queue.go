@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/rootd/rootd/packetpath/internal/timing"
 )
@@ -26,9 +28,15 @@ const (
 // Promise is the time within which a device should have had its turn.
 const Promise = 10 * timing.Second
 
+// batchFor is how long [Queue.AddToBatch] collects values.
+const batchFor = 5 * time.Millisecond
+
 // Queue holds what waits for the goroutine that takes the steps. It drops nothing. Any goroutine may use it.
 type Queue[T any] struct {
 	ready chan struct{}
+
+	isBatchOpen atomic.Bool
+	batchEnd    *time.Timer // runs while a batch is open
 
 	mu    sync.Mutex // guards lanes
 	lanes [LaneCount]lane[T]
@@ -54,6 +62,8 @@ func NewQueue[T any]() *Queue[T] {
 	for i := range q.lanes {
 		q.lanes[i].entries = make([]entry[T], 0, laneSize)
 	}
+	q.batchEnd = time.AfterFunc(batchFor, q.closeBatch)
+	q.batchEnd.Stop()
 	return q
 }
 
@@ -70,10 +80,28 @@ func (q *Queue[T]) Wake() {
 
 // Add adds a value at the end of a lane.
 func (q *Queue[T]) Add(l Lane, value T, now int64) {
-	q.mu.Lock()
-	q.lanes[l].entries = append(q.lanes[l].entries, entry[T]{value, now})
-	q.mu.Unlock()
+	q.put(l, value, now)
 	q.Wake()
+}
+
+// AddToBatch is [Queue.Add] for values that may come by the thousand in each second, and may wait for some milliseconds. All that come in
+// that time wake the goroutine once, because a wake-up costs more than a step.
+func (q *Queue[T]) AddToBatch(l Lane, value T, now int64) {
+	q.put(l, value, now)
+	if !q.isBatchOpen.Swap(true) {
+		q.batchEnd.Reset(batchFor)
+	}
+}
+
+func (q *Queue[T]) closeBatch() {
+	q.isBatchOpen.Store(false) // first, or a value that comes in between would wake nobody
+	q.Wake()
+}
+
+func (q *Queue[T]) put(l Lane, value T, now int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lanes[l].entries = append(q.lanes[l].entries, entry[T]{value, now})
 }
 
 // Len returns the number of values in a lane.

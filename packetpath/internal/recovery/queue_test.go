@@ -3,6 +3,8 @@ package recovery
 import (
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // The model of a lane is a list in the order of arrival. The values are the times at which they were added.
@@ -62,9 +64,44 @@ func TestQueueAllocatesNothing(t *testing.T) {
 	q := NewQueue[int]()
 	addAndTake := func() {
 		q.Add(DirectPath, 0, start)
+		q.AddToBatch(DirectPath, 0, start)
+		q.Take(DirectPath)
 		q.Take(DirectPath)
 	}
 	if n := testing.AllocsPerRun(2*laneSize, addAndTake); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
+}
+
+func TestABatchWakesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQueue[int]()
+		for batch := range 3 {
+			opened := time.Now()
+			q.AddToBatch(Prompt, 0, start)
+			time.Sleep(batchFor / 2)
+			q.AddToBatch(Prompt, 0, start)
+			<-q.Ready()
+			if waited := time.Since(opened); waited != batchFor {
+				t.Errorf("batch %d is ready after %v, want %v", batch, waited, batchFor)
+			}
+			select {
+			case <-q.Ready():
+				t.Errorf("batch %d wakes twice", batch)
+			case <-time.After(time.Second):
+			}
+		}
+	})
+}
+
+func TestOtherValuesDoNotWaitForABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, opened := NewQueue[int](), time.Now()
+		q.AddToBatch(Prompt, 0, start)
+		q.Add(Calls, 0, start)
+		<-q.Ready()
+		if waited := time.Since(opened); waited != 0 {
+			t.Errorf("the queue is ready after %v, want at once", waited)
+		}
+	})
 }

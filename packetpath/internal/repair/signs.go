@@ -191,7 +191,8 @@ func (w *Worker) MayDoubt(s *session.Session, at *session.Path) bool {
 }
 
 func (w *Worker) test(s *session.Session, at *session.Path) {
-	w.add(recovery.Prompt, task{Event: recovery.Event{Kind: recovery.Doubted, Family: session.Family(at.Addr.Addr())}, device: s.ID.Address, at: at})
+	doubt := recovery.Event{Kind: recovery.Doubted, Family: session.Family(at.Addr.Addr())}
+	w.queue.AddToBatch(recovery.Prompt, task{Event: doubt, device: s.ID.Address, at: at}, w.Clock())
 }
 
 // DoubtFamily has a family of a client tested by the member that has it. A client sends nothing for minutes in the family that it does not
