@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -53,6 +56,28 @@ func TestAStandbyNeedsNoReminder(t *testing.T) {
 		}
 		if !c.failsOver() {
 			t.Error("no redirect")
+		}
+	})
+}
+
+// The request of its member may still be on its way when a client turns to its standby.
+func TestARequestToAStandbyKeepsThePathOfAnArrival(t *testing.T) {
+	withStandbys(t, 100, func(l *lab) {
+		c := started(l.clientAt(0, 1, "192.0.2.7:40000"))
+		c.liveWithPulse(time.Minute)
+		c.at = l.nodes[1]
+		c.hello(nil)
+		synctest.Wait()
+
+		standby := l.nodes[1].Root.NewReceiver()
+		standby.Begin()
+		standby.Message(1, core.KindStandby, session.PeerFamily{Peer: c.ID.Address}.AppendTo(nil))
+		standby.End()
+
+		c.send(c.Packet(vl1.VerbEcho)) // its member has told it to open the NAT, so the standby takes the later answers for its own
+		c.live(time.Second)
+		if member := c.memberInLog(); member != 2 {
+			t.Errorf("the client has answered member 2, and the log has it at member %d", member)
 		}
 	})
 }

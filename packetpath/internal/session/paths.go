@@ -84,6 +84,13 @@ func (s *Session) HeardSince(v6 bool, since int64) *Path {
 	return best
 }
 
+// HasSentSince is like [Session.HeardSince], but a path also counts before the peer has answered its challenge.
+func (s *Session) HasSentSince(v6 bool, since int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.paths, func(p *Path) bool { return p.Addr.Addr().Is4() != v6 && p.Heard.Load() >= since })
+}
+
 // Forget removes the paths of a family after the peer has moved.
 func (s *Session) Forget(v6 bool) {
 	s.mu.Lock()

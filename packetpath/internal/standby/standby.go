@@ -186,7 +186,7 @@ func (w *Worker) Become(from table.MemberID, f session.PeerFamily, kind byte) {
 	case at != nil && w.Now-at.Heard.Load() > timing.Jitter: // a client that has just answered may ignore another challenge
 		sb.At.Store(nil) // so it asks again if a measurement takes the ECHO from the new address
 	}
-	isSilentHere := !s.RelaysHere(w.Now) && s.HeardSince(f.V6, w.Now-session.ProveFor) == nil
+	isSilentHere := !s.RelaysHere(w.Now) && !s.HasSentSince(f.V6, w.Now-session.ProveFor)
 	left := roamed || isSilentHere
 	if left && w.Now > s.Awaited[session.Index(f.V6)].Load() && !w.AttachedHere(s, f.V6) {
 		s.Forget(f.V6) // nothing keeps the paths of an earlier visit open
