@@ -222,8 +222,12 @@ func doesNotAllocate(t *testing.T, b *bench) {
 				at.Heard.Store(b.w.Now + 1e9)
 			}
 		}
-		if n := b.give(p); n < core.BatchSize {
-			t.Fatalf("%s: %d of %d answered", name, n, core.BatchSize)
+		want := core.BatchSize
+		if name == "GATHER" {
+			want *= 2
+		}
+		if n := b.give(p); n < want {
+			t.Fatalf("%s: %d of %d answers", name, n, want)
 		}
 		if n := testing.AllocsPerRun(20, func() { b.give(p) }); n != 0 {
 			t.Errorf("%s: %v allocations per %d packets", name, n, core.BatchSize)

@@ -177,7 +177,7 @@ type RelayConfig struct {
 // MulticastConfig limits the state of multicast groups.
 type MulticastConfig struct {
 	GroupsPerPeer int     `key:"groups_per_peer" default:"1024" limits:"1..1048576" help:"Groups that one device may subscribe to."`
-	GatherMax     int     `key:"gather_max" default:"234" limits:"1..255" help:"Addresses in one answer to a GATHER, which gets up to nine. More than 234 do not fit into an IPv6 packet of 1,280 bytes."`
+	GatherMax     int     `key:"gather_max" default:"234" limits:"1..255" help:"Addresses in each of the up to nine answers to a GATHER. More than 234 do not fit into an IPv6 packet of 1,280 bytes."`
 	GatherRate    float64 `key:"gather_rate" default:"2000" limits:"0.1..1000000" help:"GATHERs per second and device. Every 8 addresses in an answer count as one more."`
 	GatherBurst   int     `key:"gather_burst" default:"10000" limits:"1..1000000" help:"Burst."`
 }

@@ -76,6 +76,9 @@ func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) {
 			return
 		}
 		w.Inc(stats.GatherAnswered)
+		if len(members) < w.answerSize() {
+			return
+		}
 	}
 }
 
@@ -174,6 +177,9 @@ func (w *Worker) GatherForMember(from table.MemberID, b []byte) {
 			reply = m.Append(reply)
 		}
 		w.Notify(from, core.KindGathered, reply)
+		if len(members) < w.answerSize() {
+			return
+		}
 	}
 }
 

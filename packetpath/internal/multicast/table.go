@@ -170,8 +170,8 @@ func (t *GroupTable) Gather(g vl1.Group, asker vl1.Address, limit int, now int64
 	return total, out
 }
 
-// gatherRange is [GroupTable.Gather] for a choice that needs several calls. It counts the members from one that rnd picks, and returns those
-// with the numbers from to to-1. With the same rnd, no two ranges share a member, unless the group changes between the calls.
+// gatherRange is [GroupTable.Gather] for a choice that needs several calls. It counts the members from one that rnd picks, and returns
+// those with the numbers from to to-1. With the same rnd, no two ranges share a member, unless the group changes between the calls.
 func (t *GroupTable) gatherRange(g vl1.Group, asker vl1.Address, from, to int, now int64, rnd uint64, out []vl1.Address) (
 	total int, members []vl1.Address,
 ) {
