@@ -43,6 +43,7 @@ type delivery struct {
 	updates []uint32 // IDs of the pushes since then; the confirmation of any of them ends the delivery
 	edition edition  // of the first of those pushes
 	retries int      // so far
+	pushes  int      // attempts since the latest cause that were sent
 
 	isAnswered bool // the device has asked since the latest cause, and was answered
 
@@ -159,7 +160,7 @@ func (q *deliveries) add(t target) {
 	}
 	d.causes++
 	d.since = cmp.Or(d.since, t.since)
-	d.built, d.updates, d.retries, d.isAnswered = 0, nil, 0, false
+	d.built, d.updates, d.retries, d.pushes, d.isAnswered = 0, nil, 0, 0, false
 	if d.stage == stageWaiting || d.stage == stageReady && d.reasons.priority() < before.priority() {
 		q.makeReady(d)
 	}
@@ -171,7 +172,8 @@ func (q *deliveries) makeReady(d *delivery) {
 	q.wake()
 }
 
-// take returns the next attempt of a priority. The caller reads the state after this call, and then calls one of sent, postpone and end.
+// take returns the next attempt of a priority. The caller reads the state after this call, and then calls one of sent, notAttached,
+// postpone and end.
 func (q *deliveries) take(p priority, now time.Time) (a attempt, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -244,18 +246,28 @@ func (q *deliveries) carries(a *attempt, e edition) {
 // sent plans the retry of a push. busyFor is how long the device may need before it confirms.
 func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 	q.conclude(a, func(d *delivery) {
-		pauses := schedules[d.reasons.leading()].retries
-		d.since = 0
-		if d.firstSent.IsZero() {
-			d.firstSent = now.Add(busyFor)
-		}
-		if d.retries >= len(pauses) {
-			q.remove(d)
-			return
-		}
-		q.waitUntil(d, now.Add(max(busyFor, pauses[d.retries])))
-		d.retries++
+		d.pushes++
+		q.planRetry(d, busyFor, now)
 	})
+}
+
+// notAttached is [deliveries.sent] for a push that was not sent, because the device has not come here yet, or has just left.
+func (q *deliveries) notAttached(a *attempt, busyFor time.Duration, now time.Time) {
+	q.conclude(a, func(d *delivery) { q.planRetry(d, busyFor, now) })
+}
+
+func (q *deliveries) planRetry(d *delivery, busyFor time.Duration, now time.Time) {
+	pauses := schedules[d.reasons.leading()].retries
+	d.since = 0
+	if d.firstSent.IsZero() {
+		d.firstSent = now.Add(busyFor)
+	}
+	if d.retries >= len(pauses) {
+		q.remove(d)
+		return
+	}
+	q.waitUntil(d, now.Add(max(busyFor, pauses[d.retries])))
+	d.retries++
 }
 
 // postpone plans another attempt after one that has sent nothing.
@@ -320,7 +332,7 @@ func (q *deliveries) isOverdue(k deviceKey) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	d := q.pending[k]
-	return d != nil && d.retries > 1 && !d.isAnswered && !d.reasons.has(reasonCheck)
+	return d != nil && d.pushes > 1 && !d.isAnswered && !d.reasons.has(reasonCheck)
 }
 
 // timer is the end of the pause of a delivery, or the time of a round.

@@ -78,6 +78,10 @@ func TestOverdue(t *testing.T) {
 		a, _ := q.take(priorityDevice, now)
 		q.sent(&a, 0, now)
 	}
+	away := func(q *deliveries, now time.Time) {
+		a, _ := q.take(priorityDevice, now)
+		q.notAttached(&a, 0, now)
+	}
 	type steps = []func(*deliveries, time.Time)
 	for _, c := range []struct {
 		name  string
@@ -86,6 +90,10 @@ func TestOverdue(t *testing.T) {
 	}{
 		{"sent once", steps{change, push}, false},
 		{"sent again", steps{change, push, push}, true},
+		{"it is at another member", steps{change, away, away}, false},
+		{"it has come back", steps{change, away, push}, false},
+		{"it has come back, and is silent", steps{change, away, push, push}, true},
+		{"sent once for each of two changes", steps{change, push, change, push}, false},
 		{"the rules of a check", steps{check, push, push}, false},
 		{"the device has restarted and asked", steps{change, push, push, answer}, false},
 		{"it has asked before the change", steps{answer, change, push, push}, true},

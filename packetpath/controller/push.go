@@ -134,7 +134,11 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 	if plan.isOnsite && !a.isRetry && !a.reasons.has(reasonCheck) {
 		w.askForAddresses(state, n, a.device)
 	}
-	w.deliveries.sent(a, to.routes.takes, time.Now())
+	if sent {
+		w.deliveries.sent(a, to.routes.takes, time.Now())
+	} else {
+		w.deliveries.notAttached(a, to.routes.takes, time.Now())
+	}
 }
 
 // sendConfiguration sends a push, and reports whether the device is attached here. A push to a whole network goes without a signature, as

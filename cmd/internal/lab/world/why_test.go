@@ -329,6 +329,27 @@ func TestWhyNeedsRecentAnswers(t *testing.T) {
 	})
 }
 
+// The member that a device has just left cannot send it a change. That is no sign that the device has missed one.
+func TestWhyAfterAChangeAtAnotherMember(t *testing.T) {
+	withTwoSystems(t, func(l *lan, _, printer *system) {
+		const untilSecondPush = 5 * time.Second
+		home, other := l.hosts[1], l.hosts[2]
+		printer.use(other)
+		time.Sleep(5 * time.Second)
+		l.setRules("drop dport 631;\naccept;")
+		time.Sleep(untilSecondPush)
+		printer.use(home)
+		time.Sleep(2 * time.Second)
+		l.why(other, "laptop printer", "", "all is well")
+
+		printer.set(func() { printer.unplugged = true })
+		l.setRules("accept;")
+		time.Sleep(untilSecondPush)
+		printer.set(func() { printer.unplugged = false })
+		l.why(other, "laptop printer", admin.CauseUnknown, "printer had missed its last configuration")
+	})
+}
+
 func TestWhyWithMembersInTrouble(t *testing.T) {
 	withTwoSystems(t, func(l *lan, laptop, printer *system) {
 		asked := l.hosts[2]
