@@ -47,7 +47,7 @@ type delivery struct {
 
 	isAnswered bool // the device has asked since the latest cause, and was answered
 
-	firstSent time.Time // plus the time for which that push keeps the device busy; zero: nothing was sent yet
+	firstSent time.Time // plus the time for which that push keeps the device busy; zero: none since the device came
 
 	stage stage
 	due   time.Time // while it is waiting
@@ -247,21 +247,24 @@ func (q *deliveries) carries(a *attempt, e edition) {
 func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 	q.conclude(a, func(d *delivery) {
 		d.pushes++
+		if d.firstSent.IsZero() {
+			d.firstSent = now.Add(busyFor)
+		}
 		q.planRetry(d, busyFor, now)
 	})
 }
 
 // notAttached is [deliveries.sent] for a push that was not sent, because the device has not come here yet, or has just left.
 func (q *deliveries) notAttached(a *attempt, busyFor time.Duration, now time.Time) {
-	q.conclude(a, func(d *delivery) { q.planRetry(d, busyFor, now) })
+	q.conclude(a, func(d *delivery) {
+		d.firstSent = time.Time{} // its time at another member is no silence
+		q.planRetry(d, busyFor, now)
+	})
 }
 
 func (q *deliveries) planRetry(d *delivery, busyFor time.Duration, now time.Time) {
 	pauses := schedules[d.reasons.leading()].retries
 	d.since = 0
-	if d.firstSent.IsZero() {
-		d.firstSent = now.Add(busyFor)
-	}
 	if d.retries >= len(pauses) {
 		q.remove(d)
 		return

@@ -58,6 +58,22 @@ func TestEnforcementTellsWhatHolds(t *testing.T) {
 	})
 }
 
+// The time that a device has spent at another member is no silence.
+func TestEnforcementWaitsForADeviceThatHasComeBack(t *testing.T) {
+	withTwoSystems(t, func(l *lan, _, printer *system) {
+		home, other := l.hosts[1], l.hosts[2]
+		printer.use(other)
+		time.Sleep(5 * time.Second)
+		l.setRules("drop dport 631;\naccept;")
+		time.Sleep(5 * time.Second) // longer than a device may take to confirm
+		printer.use(home)
+		time.Sleep(time.Second)
+		if e := l.awaitEnforcement(other); !e.Holds || e.Online != 2 {
+			l.Errorf("the enforcement is %+v", e)
+		}
+	})
+}
+
 // TestStatusWithoutQuorum: the survivor reports what it hears, and advises no command that needs a quorum.
 func TestStatusWithoutQuorum(t *testing.T) {
 	inLAN(t, 3, func(l *lan) {
