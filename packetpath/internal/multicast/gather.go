@@ -5,9 +5,7 @@
 // table fills again within two minutes.
 //
 // Each group has two home members. Every member sends the subscriptions that it receives to both (likes.go), and asks both when
-// a client gathers. The group for ARP of an assigned address is an exception, because each new pair asks for one. The log has its owner.
-// Other subscribers are rare, such as a device that takes over the address, and all members keep them. So nobody needs to be asked.
-// One that has subscribed before the assignment, or before a member's start, is missing there until its next MULTICAST_LIKE.
+// a client gathers. The group for ARP of an assigned address is an exception (arp.go).
 package multicast
 
 import (
@@ -33,6 +31,7 @@ type Groups struct {
 	Subscriptions *GroupTable
 	HasServices   bool // the root has addresses of its own in networks; set it before the workers start
 	likes         likeOutbox
+	sharedLikes   sharedLikes
 }
 
 // New returns the groups of a member.
@@ -127,25 +126,10 @@ func homes(state *fsm.State, g *vl1.Group) (first, second table.MemberID) {
 	return first, second
 }
 
-// everywhereLevel is the first feature level whose members send the subscriptions to an assigned address to all others.
-const everywhereLevel = 8
-
-// isKeptEverywhere reports whether all members keep the subscriptions to the group of an assigned address.
-func isKeptEverywhere(state *fsm.State, g *vl1.Group) bool {
-	return isForARP(g) && state.Feature() >= everywhereLevel
-}
-
-func isForARP(g *vl1.Group) bool {
-	return g.ADI != 0 && g.MAC == [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
-}
-
 // gatherAtHome asks the homes of the group. This member passes each of their answers to the client as one more OK.
 func (w *Worker) gatherAtHome(r *request, requestID uint64) {
 	state, g := w.View.State(), &r.group
-	if w.Link == nil || len(state.Members) < 2 {
-		return
-	}
-	if _, isAssigned := w.resolver(g, 0); isAssigned && isKeptEverywhere(state, g) {
+	if w.Link == nil || len(state.Members) < 2 || w.knowsAllUsers(g) {
 		return
 	}
 	first, second := homes(state, g)
@@ -215,7 +199,8 @@ func (w *Worker) GatheredAtMember(b []byte) {
 // resolver returns the owner of an IP address, if the group is the one for ARP or neighbour discovery of that address. The log has the
 // owner up to five seconds before the device subscribes. For IPv6, it finds only the root.
 func (w *Worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
-	nets, id := w.View.State().Networks, vl2.NetworkID(g.Network)
+	state := w.View.State()
+	nets, id := state.Networks, vl2.NetworkID(g.Network)
 	if !isForARP(g) {
 		return w.Self.Address, w.HasServices && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
 	}
@@ -227,8 +212,7 @@ func (w *Worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	if a == 0 { // a service or a next hop has it
 		return w.Self.Address, w.HasServices
 	}
-	d, ok := nets.Device(id, a)
-	return a, ok && d.Authorized
+	return a, isAuthorized(state, g.Network, a)
 }
 
 // solicits reports whether the root answers for an IPv6 address that ends in these bytes, as they appear in a solicited-node group.

@@ -4,13 +4,11 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/bundle"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/stats"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 // This file brings subscriptions to the homes of their groups.
@@ -70,21 +68,6 @@ func (w *Worker) Like(peer vl1.Address, p vl1.Packet) {
 	w.likeAtHomes(peer, remote)
 }
 
-// isAuthorized reports whether a network has let a device in. Others get no frames, so their subscriptions need not burden all members.
-func isAuthorized(state *fsm.State, id uint64, peer vl1.Address) bool {
-	d, ok := state.Networks.Device(vl2.NetworkID(id), peer)
-	return ok && d.Authorized
-}
-
-// likeEverywhere sends a subscription to all other members.
-func (w *Worker) likeEverywhere(state *fsm.State, peer vl1.Address, g *vl1.Group) {
-	for i := range state.Members {
-		if m := &state.Members[i]; m.Status == fsm.StatusUp && m.ID != w.Member {
-			w.queueLike(m.ID, g.Append(peer.Append(w.outgoing[:0])))
-		}
-	}
-}
-
 // likeAtHomes sends one message to each other member that is a home of some of the groups. It clears their homes.
 func (w *Worker) likeAtHomes(peer vl1.Address, groups []homedGroup) {
 	for i := range groups {
@@ -122,6 +105,7 @@ func (w *Worker) SendBundle(member uint16, b []byte) {
 
 // Maintain must be called once a second. It empties the outbox, and expires only one shard, so that the call is short.
 func (w *Worker) Maintain() {
+	w.followSharedLikes()
 	w.Subscriptions.expireShard(int(w.Now/1000%groupShards), w.Now)
 	w.likes.mu.Lock()
 	defer w.likes.mu.Unlock()
