@@ -32,15 +32,31 @@ type roll struct {
 }
 
 type rollEntry struct {
-	s  *session.Session
-	at *session.Path
+	s      *session.Session
+	at     *session.Path
+	called int64 // ms, when it was last called
+}
+
+// hasAnswered reports whether the client has answered anything since the call. A late answer counts, although the path has forgotten the
+// ECHO: it shows that packets pass in both directions.
+func (e rollEntry) hasAnswered() bool {
+	v6 := e.at.IsIPv6()
+	isStillInUse := e.s.Family(v6).Load() == e.at // otherwise the answer may have come at another endpoint
+	return e.at.Proved.Load() >= e.called || (isStillInUse && !e.s.Marks.Has(session.MarkCalled(v6)))
+}
+
+// noteAnswerToRollCall takes any OK on the path that relays use.
+func noteAnswerToRollCall(s *session.Session, from session.Origin) {
+	if at := s.Family(from.IsIPv6()).Load(); at != nil && at.Origin == from {
+		s.Marks.Set(session.MarkCalled(from.IsIPv6()), false)
+	}
 }
 
 // Attendance is the result of a roll call at one endpoint.
 type Attendance struct {
 	Answered        int
-	Silent          []vl1.Address
-	SilentAddresses int // the different IP addresses of these clients
+	Silent          []vl1.Address // without those that have moved to another member since the call
+	SilentAddresses int           // the different IP addresses of all clients that have not answered
 }
 
 // NewRollCall returns a roll call without clients.
@@ -85,7 +101,7 @@ func (c *RollCall) enrol(s *session.Session, endpoints []netip.AddrPort) {
 		r := &c.rolls[i]
 		r.used = true
 		if w.Now-at.Heard.Load() < rollFresh {
-			r.clients = append(r.clients, rollEntry{s, at})
+			r.clients = append(r.clients, rollEntry{s: s, at: at})
 		}
 	}
 }
@@ -136,6 +152,13 @@ func (c *RollCall) Overdue() bool {
 // Call sends an ECHO to all chosen clients. It brings no client back that has left the endpoint.
 func (c *RollCall) Call() {
 	c.called = c.w.Clock()
+	for i := range c.rolls {
+		for j := range c.rolls[i].clients {
+			e := &c.rolls[i].clients[j]
+			e.called = c.called
+			e.s.Marks.Set(session.MarkCalled(e.at.IsIPv6()), true)
+		}
+	}
 	c.Repeat()
 }
 
@@ -145,32 +168,63 @@ func (c *RollCall) Repeat() {
 	defer c.w.end()
 	for i := range c.rolls {
 		for _, e := range c.rolls[i].clients {
-			if e.at.Proved.Load() < c.called {
+			if !e.hasAnswered() {
 				c.w.EchoAsRelayed(e.s, e.at)
 			}
 		}
 	}
 }
 
-// Attendance returns who has answered the last call so far, by endpoint. A client that has moved to another member does not count.
+// Attendance returns who has answered the last call so far, by endpoint.
 func (c *RollCall) Attendance() []Attendance {
 	all := make([]Attendance, len(c.rolls))
-	now := c.w.Clock()
 	for i := range c.rolls {
 		addresses := map[netip.Addr]bool{}
 		for _, e := range c.rolls[i].clients {
-			from := e.at.Addr.Addr()
-			switch {
-			case e.at.Proved.Load() >= c.called:
+			if e.hasAnswered() {
 				all[i].Answered++
-			case !e.s.Away(from, now) && c.w.AttachedHere(e.s, !from.Is4()):
+				continue
+			}
+			addresses[e.at.Addr.Addr()] = true
+			if c.isExpected(e) {
 				all[i].Silent = append(all[i].Silent, e.s.ID.Address)
-				addresses[from] = true
 			}
 		}
 		all[i].SilentAddresses = len(addresses)
 	}
 	return all
+}
+
+// isExpected reports whether a client still belongs to this member.
+func (c *RollCall) isExpected(e rollEntry) bool {
+	return !e.s.Away(e.at.Addr.Addr(), c.w.Clock()) && c.w.AttachedHere(e.s, e.at.IsIPv6())
+}
+
+// Released are the chosen clients of an endpoint, after other members were asked to take them.
+type Released struct{ clients []rollEntry }
+
+// Release asks other members to offer themselves to the chosen clients of an endpoint, which is given by its index.
+func (c *RollCall) Release(endpoint int) *Released {
+	clients := slices.Clone(c.rolls[endpoint].clients)
+	for _, e := range clients {
+		if c.isExpected(e) {
+			c.w.repairs.AskOthersToTake(e.s, e.at)
+		}
+	}
+	return &Released{clients}
+}
+
+// Peers returns their addresses.
+func (r *Released) Peers() (all []vl1.Address) {
+	for _, e := range r.clients {
+		all = append(all, e.s.ID.Address)
+	}
+	return all
+}
+
+// HasAnyAnswered reports whether one of them has answered here since the last call.
+func (r *Released) HasAnyAnswered() bool {
+	return slices.ContainsFunc(r.clients, rollEntry.hasAnswered)
 }
 
 // HeardSince reports whether a chosen client of an endpoint, given by its index, has answered since then.

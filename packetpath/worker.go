@@ -243,6 +243,9 @@ func (w *worker) authentic(s *session.Session, p vl1.Packet, from session.Origin
 			return
 		}
 	}
+	if p.Verb() == vl1.VerbOK && p.Hops() == 0 { // first, because the packets of a peer that has left are not handled
+		noteAnswerToRollCall(s, from)
+	}
 	if s.Marks.Has(session.MarkProbed) && w.handoffs.ProbePacket(s, p, from) {
 		return
 	}

@@ -13,9 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
 	"github.com/rootd/rootd/fsm/record"
-	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
-	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
 
@@ -34,7 +32,7 @@ type endpointChecker struct {
 	used      []netip.AddrPort // those with clients
 	findings  map[netip.AddrPort]*finding
 	stranded  bool // a closed endpoint still has its clients
-	trial     *trial
+	trials    map[netip.AddrPort]*trial
 	traffic   traffic
 
 	chosen, checked time.Time
@@ -43,18 +41,11 @@ type endpointChecker struct {
 	deserted atomic.Pointer[[]netip.AddrPort] // the keys of desertedAt, for the status
 }
 
-// trial tells a firewall that admits only members from clients that were switched off: in the first case they answer at other members.
-type trial struct {
-	silent map[netip.AddrPort][]vl1.Address
-	until  time.Time
-}
-
 const (
 	checkerTick = time.Second
 	chooseEvery = 5 * time.Second  // between two choices of the clients for a roll call
 	recheck     = 10 * time.Second // least time between two checks because of a silent probe in the log
-	trialFor    = 15 * time.Second
-	desertedFor = 5 * time.Minute // for how long the status reports that all clients fell silent
+	desertedFor = 5 * time.Minute  // for how long the status reports that all clients fell silent
 	logWithin   = 3 * time.Second
 
 	rollRepeats = 3
@@ -66,7 +57,7 @@ func newEndpointChecker(root *packetpath.Root, c *cluster.Cluster, log *slog.Log
 	return &endpointChecker{
 		root: root, cluster: c, log: log, roll: root.NewRollCall(),
 		watch:    watches{witnesses: c.Witnesses, missed: make(chan struct{}, 1)},
-		findings: map[netip.AddrPort]*finding{}, desertedAt: map[netip.AddrPort]time.Time{},
+		findings: map[netip.AddrPort]*finding{}, trials: map[netip.AddrPort]*trial{}, desertedAt: map[netip.AddrPort]time.Time{},
 	}
 }
 
@@ -103,10 +94,10 @@ func (c *endpointChecker) step(ctx context.Context, suspect bool) {
 	if suspect || len(c.used) == 0 || time.Since(c.chosen) >= chooseEvery {
 		c.used, c.chosen = c.roll.Choose(c.endpoints), time.Now()
 	}
+	c.followTrials() // first, because a new call forgets the answers to the last one
 	if suspect {
 		c.check(ctx)
 	}
-	c.followTrial()
 	c.publish(ctx)
 	c.showDeserted()
 	c.watch.update(ctx, c.watched(), cluster.Ring(state, me.ID))
@@ -153,8 +144,8 @@ func (c *endpointChecker) check(ctx context.Context) {
 	if c.root.WasBehind(recheck) {
 		return // it may have lost the probes and the answers by itself, and NATs may have closed meanwhile
 	}
-	silent := map[netip.AddrPort][]vl1.Address{}
-	noneIsOpen := !anyEndpointOpen(c.cluster.View().State())
+	state := c.cluster.View().State()
+	noneIsOpen := !anyEndpointOpen(state)
 	for i, endpoint := range c.endpoints {
 		f, e := c.findings[endpoint], &all[i]
 		e.noneIsOpen = noneIsOpen
@@ -171,12 +162,10 @@ func (c *endpointChecker) check(ctx context.Context) {
 			delete(c.desertedAt, endpoint)
 		case e.deserted() && !known:
 			c.desertedAt[endpoint] = time.Now()
-			silent[endpoint] = e.Silent
+			if len(openTo(state, c.cluster.ID())) > 0 {
+				c.trials[endpoint] = &trial{clients: c.roll.Release(i), until: time.Now().Add(trialFor)}
+			}
 		}
-	}
-	if len(silent) > 0 && len(openTo(c.cluster.View().State(), c.cluster.ID())) > 0 {
-		c.trial = &trial{silent: silent, until: time.Now().Add(trialFor)}
-		c.stranded = true
 	}
 }
 
@@ -242,41 +231,6 @@ func (c *endpointChecker) logVerdict(endpoint netip.AddrPort, before fsm.Verdict
 	}
 }
 
-// followTrial closes an endpoint if at least half of its silent clients have answered at other members.
-func (c *endpointChecker) followTrial() {
-	if c.trial == nil {
-		return
-	}
-	state := c.cluster.View().State()
-	for endpoint, silent := range c.trial.silent {
-		f := c.findings[endpoint]
-		if f.closed() || 2*attachedElsewhere(state, silent, c.cluster.ID(), endpoint.Addr().Is6()) < len(silent) {
-			continue
-		}
-		before := f.verdict
-		f.close(fsm.EndpointNoClient, 0, c.now())
-		c.logVerdict(endpoint, before)
-		delete(c.desertedAt, endpoint)
-	}
-	if time.Now().After(c.trial.until) {
-		c.trial = nil
-	}
-}
-
-func attachedElsewhere(state *fsm.State, peers []vl1.Address, self table.MemberID, v6 bool) (n int) {
-	var rec table.Record
-	for _, peer := range peers {
-		if !state.PeerKeyless(peer, &rec) {
-			continue
-		}
-		at, attached := state.Attached(&rec, v6)
-		if attached && at != self {
-			n++
-		}
-	}
-	return n
-}
-
 // publish writes the verdicts to the log, and then gives up the clients of closed endpoints. After a failure, the next step tries again.
 func (c *endpointChecker) publish(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, logWithin)
@@ -315,18 +269,16 @@ func (c *endpointChecker) writeNotes(ctx context.Context) error {
 
 // releaseClients begins a new epoch, once the clients have somewhere to go.
 func (c *endpointChecker) releaseClients(ctx context.Context) error {
-	inTrouble := func(endpoint netip.AddrPort) bool {
-		return c.findings[endpoint].closed() || c.trial != nil && c.trial.silent[endpoint] != nil
-	}
-	if !slices.ContainsFunc(c.endpoints, inTrouble) {
+	isClosed := func(endpoint netip.AddrPort) bool { return c.findings[endpoint].closed() }
+	if !slices.ContainsFunc(c.endpoints, isClosed) {
 		c.stranded = false
 		return nil
 	}
 	if !anyEndpointOpen(c.cluster.View().State()) {
 		return nil
 	}
-	keepsClients := slices.ContainsFunc(c.used, func(endpoint netip.AddrPort) bool { return !inTrouble(endpoint) })
-	if err := c.cluster.Renew(ctx, !keepsClients && c.trial == nil); err != nil {
+	keepsClients := slices.ContainsFunc(c.used, func(endpoint netip.AddrPort) bool { return !isClosed(endpoint) })
+	if err := c.cluster.Renew(ctx, !keepsClients); err != nil {
 		return err
 	}
 	c.stranded, c.used = false, nil

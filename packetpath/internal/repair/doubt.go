@@ -123,19 +123,21 @@ func (l *Loop) broken(s *session.Session, at *session.Path) {
 	}
 }
 
-// lose marks a path as broken, so that packets take a detour. The client is reset in its other family, or by its standby and another root.
-// Its peers are not: that helps nobody before it is back.
+// lose marks a path as broken, so that packets take a detour. The peers of the client are not reset: that helps nobody before it is back.
 func (l *Loop) lose(s *session.Session, at *session.Path) {
-	device, v6 := s.ID.Address, at.IsIPv6()
-	isNews := l.MayDoubt(s, at) && l.AttachedHere(s, v6)
+	isNews := l.MayDoubt(s, at) && l.AttachedHere(s, at.IsIPv6())
 	at.Missed.Store(max(at.Missed.Load(), session.DoubtAfter))
-	l.Revoke(device)
+	l.Revoke(s.ID.Address)
 	l.askPastRelay(s, at)
-	if !isNews {
-		return
+	if isNews {
+		l.Inc(stats.PathsBroken)
+		l.askOthersToTake(s, at)
 	}
+}
 
-	l.Inc(stats.PathsBroken)
+// askOthersToTake has a client that does not answer on a path reset in its other family, or by its standby and another root.
+func (l *Loop) askOthersToTake(s *session.Session, at *session.Path) {
+	device, v6 := s.ID.Address, at.IsIPv6()
 	sign := recovery.Sign{Device: device, Reason: recovery.PathBroken, IsIPv6: !v6}
 	member := l.MemberOf(device, !v6)
 	switch member {

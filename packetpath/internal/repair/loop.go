@@ -197,6 +197,8 @@ func (l *Loop) do(t task, lane recovery.Lane) {
 	switch {
 	case t.job == oweReset:
 		l.oweAtItsMember(t.Reason, t.device)
+	case t.job == askOthers && s != nil:
+		l.askOthersToTake(s, t.at)
 	case t.job == watchKeepalives && s != nil:
 		l.watchKeepalive(s)
 	case t.Kind == recovery.ResetTurn && s != nil:

@@ -46,7 +46,8 @@ type job uint8
 const (
 	takeStep job = iota
 	watchKeepalives
-	oweReset // for the reason of the event
+	oweReset  // for the reason of the event
+	askOthers // to take the device, whose path is at
 )
 
 // New returns the repairs of a member.
@@ -64,6 +65,11 @@ func (r *Repairs) Offer(why recovery.Reason, s *session.Session, at *session.Pat
 // Report implements [core.Repairer].
 func (r *Repairs) Report(why recovery.Reason, device vl1.Address) {
 	r.add(recovery.Prompt, task{Event: recovery.Event{Reason: why}, device: device, job: oweReset})
+}
+
+// AskOthersToTake has a device called by those that may still reach it, as if its path had failed a test.
+func (r *Repairs) AskOthersToTake(s *session.Session, at *session.Path) {
+	r.add(recovery.Prompt, task{device: s.ID.Address, at: at, job: askOthers})
 }
 
 // PassOn implements [core.Repairer].

@@ -23,6 +23,8 @@ const (
 	MarkIsProbe                     // it is not a client, but only tests the root
 	markDoubted4                    // a test of its IPv4 path is queued or runs
 	markDoubted6                    // the same in IPv6
+	markCalled4                     // it has answered nothing over IPv4 since a roll call
+	markCalled6                     // the same in IPv6
 )
 
 // MarkMeasured returns the mark of a peer that is being measured in an address family.
@@ -30,6 +32,9 @@ func MarkMeasured(v6 bool) Mark { return [2]Mark{markMeasured4, markMeasured6}[I
 
 // MarkDoubted returns the mark of a peer whose path in an address family is in doubt.
 func MarkDoubted(v6 bool) Mark { return [2]Mark{markDoubted4, markDoubted6}[Index(v6)] }
+
+// MarkCalled returns the mark of a peer that owes a roll call its answer in an address family.
+func MarkCalled(v6 bool) Mark { return [2]Mark{markCalled4, markCalled6}[Index(v6)] }
 
 // Has reports whether a mark is set.
 func (m *marks) Has(which Mark) bool { return m.bits.Load()&uint32(which) != 0 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/problem"
+	"github.com/rootd/rootd/transport/udp/udptest"
 )
 
 // withClients runs f with members of Alice, one of Bob, and clients of a current version behind NATs.
@@ -206,6 +207,57 @@ func TestClientsOutweighProbes(t *testing.T) {
 			t.Errorf("epoch %d, was %d; the status says %q", h.running().Cluster.Epoch(), epoch, h.notices())
 		}
 	})
+}
+
+// The probes of the other members pass this firewall, so only the clients can show it.
+func TestPortThatAdmitsOnlyMembersIsLeft(t *testing.T) {
+	withClients(t, 3, []uint16{clientPort}, func(f *twoRoots) {
+		time.Sleep(time.Minute) // for the standbys
+		h := f.busiest()
+		at := f.busiestEndpoint(h)
+		f.setFirewall(func(_, to netip.AddrPort, betweenMembers bool) bool { return !betweenMembers && f.owner(to) == h })
+		f.untilLeft(f.world, at, 15*time.Second)
+		f.until("the endpoint counts as closed", 15*time.Second, func() bool { return slices.Contains(h.unreached(), at) })
+	})
+}
+
+// delayClients delays all that clients send, as when they are short of CPU time.
+func (e *earth) delayClients(by time.Duration) {
+	e.setFate(func(from, to netip.AddrPort, datagram []byte) udptest.Fate {
+		fate := e.fate(from, to, datagram)
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if !e.places[from.Addr()].member {
+			fate.Delay += by
+		}
+		return fate
+	})
+}
+
+// Clients that answer late would do no better at another member.
+func TestLateAnswersCloseNoPort(t *testing.T) {
+	for _, late := range []time.Duration{4 * time.Second, 8 * time.Second, 20 * time.Second} {
+		t.Run(late.String(), func(t *testing.T) {
+			withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
+				time.Sleep(time.Minute) // for the standbys
+				verdicts := watchVerdicts(f.world, t.Logf)
+				for _, h := range f.hosts {
+					verdicts.add(h)
+				}
+				f.delayClients(late)
+				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Second) {
+					for _, h := range f.hosts {
+						if closed := h.unreached(); len(closed) > 0 {
+							t.Fatalf("%v count as closed", closed)
+						}
+					}
+				}
+				if wrong := verdicts.take(); len(wrong) > 0 {
+					t.Errorf("members have given up their clients: %v", wrong)
+				}
+			})
+		})
+	}
 }
 
 func TestClosedPortsDrainNotAllMembers(t *testing.T) {
