@@ -289,3 +289,25 @@ func TestResetTakesTheFamilyThatAnswers(t *testing.T) {
 		}
 	})
 }
+
+// A client that has restarted keeps one of its ports. A member that it comes back to may still prefer another, which is dead.
+func TestResetTakesTheSocketThatAnswers(t *testing.T) {
+	inLab(t, nil, func(l *lab) {
+		roamer, partner := l.partners()
+		partner.roam("192.0.2.8:40001") // relays use this socket from now on, but it gives no further answer
+		partner.reports()
+		time.Sleep(2 * time.Second)
+		partner.send(partner.Packet(vl1.VerbNop))
+
+		roamer.roam("198.51.100.7:40000")
+		hellos := 0
+		for range 50 {
+			time.Sleep(100 * time.Millisecond)
+			external, _ := partner.reports()
+			hellos += len(external)
+		}
+		if hellos == 0 {
+			t.Error("the client is not reset at the socket that works")
+		}
+	})
+}

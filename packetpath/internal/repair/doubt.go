@@ -103,12 +103,10 @@ func (l *Loop) passed(s *session.Session, at *session.Path, echoes int) {
 
 // broken follows the verdict on a path. A client that has restarted or roamed has a later one in the same family.
 func (l *Loop) broken(s *session.Session, at *session.Path) {
-	lastHeard := at.Heard.Load()
-	sibling := s.HeardSince(at.IsIPv6(), lastHeard+1)
-	switch {
-	case sibling == nil || sibling.Unanswered():
+	switch sibling := laterSibling(s, at); {
+	case sibling == nil:
 		l.lose(s, at)
-	case sibling.Proved.Load() <= lastHeard:
+	case sibling.Proved.Load() <= at.Heard.Load():
 		at.Missed.Store(session.DoubtAfter)
 		l.SwitchTo(s, sibling)
 		l.test(s, sibling)
@@ -121,6 +119,15 @@ func (l *Loop) broken(s *session.Session, at *session.Path) {
 			l.noteRoam(s, sibling)
 		}
 	}
+}
+
+// laterSibling returns a path of the same family that has had a packet after the last one of at, and is not in doubt. It may return nil.
+func laterSibling(s *session.Session, at *session.Path) *session.Path {
+	sibling := s.HeardSince(at.IsIPv6(), at.Heard.Load()+1)
+	if sibling == nil || sibling.Unanswered() {
+		return nil
+	}
+	return sibling
 }
 
 // lose marks a path as broken, so that packets take a detour. The peers of the client are not reset: that helps nobody before it is back.

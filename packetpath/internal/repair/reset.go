@@ -174,9 +174,14 @@ func (l *Loop) reclaim(s *session.Session) {
 	}
 }
 
-// giveUp treats a path on which a device has not answered as broken. The member that has its other family may reach it.
+// giveUp treats a path on which a device has not answered as broken. It may answer at another socket, or at the member that has its other
+// family.
 func (l *Loop) giveUp(d *device, at *session.Path) {
 	s := d.s
+	if d.offered == nil && !l.IsBehind() && laterSibling(s, at) != nil {
+		l.broken(s, at) // the reset is still owed
+		return
+	}
 	s.Recovery.Settle(recovery.FamilyBroken.Set()) // it has lost both
 	if l.IsBehind() || d.offered != nil {
 		return
