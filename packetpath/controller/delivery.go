@@ -43,7 +43,7 @@ type delivery struct {
 	updates []uint32 // IDs of the pushes since then; the confirmation of any of them ends the delivery
 	edition edition  // of the first of those pushes
 	retries int      // so far
-	pushes  int      // attempts since the latest cause that were sent
+	pushes  int      // attempts that were sent since the latest cause, and since the device came
 
 	isAnswered bool // the device has asked since the latest cause, and was answered
 
@@ -257,7 +257,7 @@ func (q *deliveries) sent(a *attempt, busyFor time.Duration, now time.Time) {
 // notAttached is [deliveries.sent] for a push that was not sent, because the device has not come here yet, or has just left.
 func (q *deliveries) notAttached(a *attempt, busyFor time.Duration, now time.Time) {
 	q.conclude(a, func(d *delivery) {
-		d.firstSent = time.Time{} // its time at another member is no silence
+		d.firstSent, d.pushes = time.Time{}, 0 // its time at another member is no silence, and that member may have reached it
 		q.planRetry(d, busyFor, now)
 	})
 }

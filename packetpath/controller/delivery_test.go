@@ -92,6 +92,8 @@ func TestOverdue(t *testing.T) {
 		{"sent again", steps{change, push, push}, true},
 		{"it is at another member", steps{change, away, away}, false},
 		{"it has come back", steps{change, away, push}, false},
+		{"it was silent before it left", steps{change, push, push, away}, false},
+		{"it was silent before it left, and has come back", steps{change, push, push, away, push}, false},
 		{"it has come back, and is silent", steps{change, away, push, push}, true},
 		{"sent once for each of two changes", steps{change, push, change, push}, false},
 		{"the rules of a check", steps{check, push, push}, false},
