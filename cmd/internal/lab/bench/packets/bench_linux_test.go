@@ -48,6 +48,8 @@ func TestBadFlags(t *testing.T) {
 		{"-restart", "give -mix"},
 		{"-mix 5s -mesh 15s", "-members 2 or more"},
 		{"-mix 5s -members 3 -mesh 10ms", "whole seconds"},
+		{"-mix 5s -arrivals 2000", "-members 2 or more"},
+		{"-mix 5s -members 3 -arrivals 2000,0", "no number of devices"},
 	} {
 		var out bytes.Buffer
 		if err := Run(t.Context(), strings.Fields(tc.args), &out, &out); err == nil || !strings.Contains(err.Error(), tc.want) {

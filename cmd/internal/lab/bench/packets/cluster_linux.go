@@ -77,12 +77,18 @@ func (r *mixRun) playCrowd(ctx context.Context, m mix, p *population, id *vl1.Se
 	}
 	// A ramp of whole periods spreads what the devices repeat evenly over time.
 	crowd.Ramp = (time.Duration(len(p.identities)) * time.Second / startsPerSecond).Truncate(period) + period
+	if a := r.result.Arrival; a != nil {
+		crowd.Ramp = time.Duration(len(p.identities)) * time.Second / time.Duration(a.Starts)
+	}
 	run := crowdRun{mixRun: r}
 	run.swarm, err = swarm.Start(ctx, crowd)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, run.swarm.Stop()) }()
+	if r.result.Arrival != nil {
+		return run.measureArrival(ctx)
+	}
 	if err := run.attach(ctx); err != nil {
 		return err
 	}

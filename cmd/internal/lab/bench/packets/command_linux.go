@@ -45,6 +45,7 @@ type config struct {
 	nats         string        // in front of the devices of a cluster
 	atFirst      bool          // all devices are at the first member
 	mesh         time.Duration // between two requests of a device to a stranger; 0: there are none
+	arrivals     []int         // devices that start in a second. If there are any, only their arrival is measured
 	kill         string        // which member is killed after the mix, or ""
 	watch        time.Duration // for how long its devices are watched at most
 }
@@ -87,9 +88,14 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	flags.StringVar(&c.nats, "nat", "port-restricted", "with -mix and -members: the NATs in front of the devices, as for rootswarm")
 	flags.DurationVar(&c.mesh, "mesh", 0, "with -mix and -members: then let each device of the mix network send a request to a stranger\n"+
 		"once in this `time`, such as 15s, and measure again. The requests go on during -kill")
+	flags.Func("arrivals", "with -mix and -members: measure only how fast a cluster takes devices that start at these `rates`,\n"+
+		"such as 2000,16000 a second. Fails if more starts lower that", func(s string) (err error) {
+		c.arrivals, err = parseRates(s)
+		return err
+	})
 	flags.StringVar(&c.kill, "kill", "", "with -mix and -members: kill the `largest` member or the leader at the end, and time the failover")
 	flags.BoolVar(&c.atFirst, "at-first", false, "with -mix and -members: all devices stay at the first member, and no single one is measured")
-	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill: the longest wait for the member's devices")
+	flags.DurationVar(&c.watch, "watch", 2*time.Minute, "with -kill or -arrivals: the longest wait for the devices")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -115,6 +121,8 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		return errors.New("-mesh: give -mix, and -members 2 or more")
 	case c.mesh < 0 || c.mesh%mesh.TickEvery != 0:
 		return fmt.Errorf("-mesh %v: give whole seconds, such as 15s", c.mesh)
+	case c.arrivals != nil && (c.mix == 0 || c.members < 2 || c.mesh != 0 || c.kill != ""):
+		return errors.New("-arrivals: give -mix and -members 2 or more, and omit -mesh and -kill")
 	case c.kill != "" && (c.mix == 0 || c.members < 3):
 		return errors.New("-kill: give -mix, and -members 3 or more, so that a quorum remains")
 	case c.kill != "" && c.kill != killLargest && c.kill != killLeader:

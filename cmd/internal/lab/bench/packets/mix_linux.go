@@ -56,6 +56,8 @@ type subject struct {
 	name, bin string
 	members   int  // with -members: of its cluster
 	isOther   bool // it is the other root. The rootd in bin only makes its identity and planet
+
+	startsPerSecond int // with -arrivals
 }
 
 // mixResult has the figures of one server under one mix.
@@ -78,6 +80,7 @@ type mixResult struct {
 	Overload string `json:"overload,omitempty"` // a warning that the load has not kept up
 
 	Restart *restartResult `json:"restart,omitempty"`
+	Arrival *arrivalResult `json:"arrival,omitempty"`
 	Cluster *clusterResult `json:"cluster,omitempty"`
 	Mesh    *meshResult    `json:"mesh,omitempty"`
 }
@@ -107,8 +110,12 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 	if c.members > 1 {
 		subjects = aloneAndTogether(subjects, c.members)
 	}
-	if c.atFirst {
+	comparesWithAlone := !c.atFirst && c.arrivals == nil
+	if !comparesWithAlone {
 		subjects = slices.DeleteFunc(subjects, func(s subject) bool { return s.members == 1 })
+	}
+	if c.arrivals != nil {
+		subjects = atEachRate(subjects, c.arrivals)
 	}
 	var results []*mixResult
 	for _, m := range mixes {
@@ -120,16 +127,27 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", m.name, s.name, err)
 			}
-			if r.Cluster != nil && !c.atFirst {
+			if r.Cluster != nil && comparesWithAlone {
 				r.compare(results[len(results)-1])
 			}
 			results = append(results, r)
 		}
 	}
-	if c.json {
+	err := c.printMixes(stdout, results)
+	if c.arrivals != nil {
+		err = errors.Join(err, judgeArrivals(results, subjects[0].name))
+	}
+	return err
+}
+
+func (c *config) printMixes(stdout io.Writer, results []*mixResult) error {
+	switch {
+	case c.json:
 		e := json.NewEncoder(stdout)
 		e.SetIndent("", "  ")
 		return e.Encode(results)
+	case c.arrivals != nil:
+		return printArrivals(stdout, results)
 	}
 	return errors.Join(printMix(stdout, results), printClusters(stdout, results), printMeshes(stdout, results))
 }
@@ -163,6 +181,9 @@ func (c *config) measureMix(ctx context.Context, m mix, s subject, stderr io.Wri
 	r := &mixRun{lab: l, progress: stderr, result: &mixResult{Mix: m.name, Server: s.name, Devices: c.clients}}
 	if s.isOther {
 		r.result.Devices = min(c.clients, c.otherClients)
+	}
+	if s.startsPerSecond != 0 {
+		r.result.Arrival = &arrivalResult{Starts: s.startsPerSecond}
 	}
 	r.report("starting with %d devices", r.result.Devices)
 	id, err := client.Synthetic(rand.NewPCG(1, 2))
