@@ -134,7 +134,6 @@ func (o *options) flags() (flags *flag.FlagSet, seeds, keep, format *string) {
 	flags.IntVar(&s.Desks, "desks", s.Desks, "devices in the office, besides its file server")
 	flags.IntVar(&s.Crowd, "crowd", 0, "further devices, which do what idle clients do")
 	flags.Float64Var(&s.InNetworks, "in-networks", s.InNetworks, "share of the crowd that is in networks")
-	flags.IntVar(&s.Arrivals, "arrivals", s.Arrivals, "devices of the crowd that start in a second")
 	flags.Float64Var(&s.Cores, "cores", s.Cores, "cores of each member; each comes with 2 GiB")
 	flags.StringVar(&s.Events, "events", "", "in place of the faults, run six and six members and the crowd through these `events`: "+
 		"all, none, or some of "+strings.Join(scenario.AllEvents(), ","))
@@ -240,7 +239,6 @@ func scenarioArgs(s scenario.Scenario) (args []string) {
 	add("-desks", s.Desks, usual.Desks)
 	add("-crowd", s.Crowd, 0)
 	add("-in-networks", s.InNetworks, usual.InNetworks)
-	add("-arrivals", s.Arrivals, usual.Arrivals)
 	add("-cores", s.Cores, usual.Cores)
 	add("-events", strings.ReplaceAll(s.Events, " ", ""), "")
 	add("-mesh", s.Mesh, usual.Mesh)

@@ -28,7 +28,6 @@ func TestWrongUsage(t *testing.T) {
 		"-keep one":                      "not the number of a fault",
 		"-crowd 2000001":                 "from 0 to 2000000",
 		"-in-networks NaN":               "from 0 to 1",
-		"-arrivals 0":                    "at least 1",
 		"-cores 0":                       "above 0",
 		"-wait 5s":                       "at least 12s",
 		"-half-cores":                    "needs -events",
@@ -48,7 +47,7 @@ func TestWrongUsage(t *testing.T) {
 
 func TestCommandRepeatsTheScenario(t *testing.T) {
 	for _, line := range []string{
-		"", "-faults kill,stop -count 9 -keep 2,7 -wait 1m -users 3 -crowd 10 -in-networks 1 -arrivals 2 -cores 0.5",
+		"", "-faults kill,stop -count 9 -keep 2,7 -wait 1m -users 3 -crowd 10 -in-networks 1 -cores 0.5",
 		"-events drain,join -crowd 9 -half-cores -mesh 15s",
 	} {
 		want, err := parse(strings.Fields("-seeds 7 "+line), io.Discard)

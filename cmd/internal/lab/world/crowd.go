@@ -23,6 +23,8 @@ import (
 const (
 	devicesOfANetwork = 250
 	devicesOfAMesh    = 50_000 // as in ZeroTier's test
+	// arrivalsEachSecond is the rate at which the crowd starts.
+	arrivalsEachSecond = 10_000
 )
 
 // planCrowd writes the crowd of a scenario to both logs, and calls add for each device. Half of the routers keep ports, and half take
@@ -132,9 +134,9 @@ func (f *twoRoots) admit(index int, ids []*vl1.SecretIdentity) {
 }
 
 // startGradually returns at once, with the time within which all clients start.
-func (f *twoRoots) startGradually(all []*homes.Home, eachSecond int) (ramp time.Duration) {
+func (f *twoRoots) startGradually(all []*homes.Home) (ramp time.Duration) {
 	const shortest = 5 * time.Second // the period of a client's timer
-	ramp = max(shortest, time.Duration(len(all))*time.Second/time.Duration(eachSecond))
+	ramp = max(shortest, time.Duration(len(all))*time.Second/arrivalsEachSecond)
 	random := rand.New(rand.NewPCG(f.seed, 9))
 	for _, h := range all {
 		if err := h.Start(time.Duration(random.Int64N(int64(ramp)))); err != nil {

@@ -99,7 +99,7 @@ func (r *scaleRun) startCrowd() {
 
 	inNetworks, _ := networksOfCrowd(&r.scenario)
 	r.printf("%d devices, %.0f %% of them in networks; %g cores for each member", len(r.crowd), 100*inNetworks, r.cores)
-	r.ramp = r.startGradually(r.crowd, r.scenario.Arrivals)
+	r.ramp = r.startGradually(r.crowd)
 	lastStart := time.Now().Add(r.ramp)
 	ctx, cancel := context.WithCancel(r.Context())
 	r.closers = append(r.closers, cancel)

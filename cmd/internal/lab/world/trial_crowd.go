@@ -14,10 +14,9 @@ import (
 
 // crowd is the many devices of a trial that only do what idle clients do.
 type crowd struct {
-	homes    []*homes.Home
-	arrivals int // in a second
-	service  *serviceWatch
-	outage   outage
+	homes   []*homes.Home
+	service *serviceWatch
+	outage  outage
 }
 
 // addCrowd spreads the crowd over the map.
@@ -26,7 +25,7 @@ func (tr *trial) addCrowd() {
 	if s.Crowd == 0 {
 		return
 	}
-	c := &crowd{arrivals: s.Arrivals}
+	c := &crowd{}
 	random := rand.New(rand.NewPCG(s.Seed, 8))
 	tr.fleet.planCrowd(s, func(number int, o homes.HomeOptions) {
 		place := labnet.Place{X: -5 + 50*random.Float64(), Y: -5 + 25*random.Float64(), Line: 6}
@@ -43,7 +42,7 @@ func (tr *trial) startCrowd() {
 	if c == nil {
 		return
 	}
-	ramp := tr.fleet.startGradually(c.homes, c.arrivals)
+	ramp := tr.fleet.startGradually(c.homes)
 	c.service = watchService(tr.ctx, tr.fleet.world, c.homes)
 	if !(testenv.Waiter{Limit: ramp + patience, Pause: tick}).Poll(func() bool { return tr.census() == 0 }) {
 		tr.fleet.Fatalf("after %v, %d devices of the crowd are not served", ramp+patience, tr.census())

@@ -24,7 +24,6 @@ type Scenario struct {
 	Desks      int     // in the office
 	Crowd      int     // idle devices besides those with probes
 	InNetworks float64 // the share of the crowd
-	Arrivals   int     // devices of the crowd that start in a second
 	Cores      float64 // of each member
 
 	Events    string // that happen to six and six members and the crowd, in place of the faults; see [Scenario.ChosenEvents]
@@ -40,7 +39,7 @@ type Scenario struct {
 
 // Default returns the scenario of seed 1 without further options.
 func Default() Scenario {
-	return Scenario{Seed: 1, Wait: 30 * time.Second, Users: 24, Desks: 4, InNetworks: 0.2, Arrivals: 10_000, Cores: 4}
+	return Scenario{Seed: 1, Wait: 30 * time.Second, Users: 24, Desks: 4, InNetworks: 0.2, Cores: 4}
 }
 
 // The limits of a scenario.
@@ -77,8 +76,6 @@ func (s *Scenario) checkSizes() error {
 		return fmt.Errorf("-crowd must be from 0 to %d", mostCrowd)
 	case !(s.InNetworks >= 0 && s.InNetworks <= 1):
 		return errors.New("-in-networks is a share, and must be from 0 to 1")
-	case s.Arrivals < 1:
-		return errors.New("-arrivals must be at least 1")
 	case !(s.Cores > 0 && s.Cores <= mostCores):
 		return fmt.Errorf("-cores must be above 0, and at most %d", mostCores)
 	}
