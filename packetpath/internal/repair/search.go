@@ -52,6 +52,9 @@ func (l *Loop) admitStranded(d *device, t task) recovery.Event {
 	if isCounted && !t.of.isRestart {
 		l.Inc(stats.RescuesBegun)
 	}
+	if d.s != nil && t.of.member != 0 {
+		d.s.EndSilenceFor(t.of.member) // it would also hold back the offer
+	}
 	l.leaveSearch(d)
 	d.stranded = stranded{of: t.of, isCounted: isCounted, isLate: t.IsLate, families: t.families, pushedMs: d.pushedMs, pushes: d.pushes}
 	return t.Event

@@ -24,6 +24,15 @@ func (s *Session) Leaves(at *Path, now int64) bool {
 // Away reports whether a peer is moving or has just moved in a family. A packet from here with hops 0 would make it come back.
 func (s *Session) Away(a netip.Addr, now int64) bool { return now < s.Leaving[Family(a)].Until.Load() }
 
+// EndSilenceFor ends the silence towards a peer that was sent to a member.
+func (s *Session) EndSilenceFor(target table.MemberID) {
+	for i := range s.Leaving {
+		if l := &s.Leaving[i]; l.To.Load() == uint32(target) {
+			l.Until.Store(0)
+		}
+	}
+}
+
 // ConsiderSoon brings the next decision about the peer forward, to the next visit of the maintenance loop or the one after it.
 func (s *Session) ConsiderSoon(now int64) { s.Considered.Set(min(s.Considered.Ms(), now+newsInLog)) }
 
