@@ -21,6 +21,7 @@ type ServerStats struct {
 	LastContact time.Duration // since the last message of the leader; 0 at the leader; negative: Raft does not run, or cannot write the log
 	LastTerm    uint64        // of the last entry of its log
 	LastIndex   uint64        // of the last entry of its log
+	IsCandidate bool          // its own heartbeat timeout has passed; members of feature level 7 do not report it
 }
 
 // serverStatus is the state of a server, as the leader sees it.
@@ -184,7 +185,7 @@ func (p *pilot) FetchServerStats(ctx context.Context, servers map[raft.ServerID]
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			out[id] = (*autopilot.ServerStats)(&stats)
+			out[id] = &autopilot.ServerStats{LastContact: stats.LastContact, LastTerm: stats.LastTerm, LastIndex: stats.LastIndex}
 		})
 	}
 	wg.Wait()
@@ -360,7 +361,7 @@ func (r *Replica) ServerStats() ServerStats {
 	if node == nil || r.Trouble() != nil && !r.onlyVoter() {
 		return ServerStats{LastContact: -1}
 	}
-	s := ServerStats{LastIndex: node.LastIndex()}
+	s := ServerStats{LastIndex: node.LastIndex(), IsCandidate: node.State() == raft.Candidate}
 	s.LastTerm, _ = strconv.ParseUint(node.Stats()["last_log_term"], 10, 64) // always a number
 	if node.State() == raft.Leader {
 		return s

@@ -166,7 +166,19 @@ func chooseSuccessor(answered []voterProgress, voters int, lease time.Duration) 
 		return successor, nominator, false
 	}
 	slices.SortFunc(orphans, func(a, b voterProgress) int {
-		return cmp.Or(cmp.Compare(b.LastTerm, a.LastTerm), cmp.Compare(b.LastIndex, a.LastIndex), cmp.Compare(a.ID, b.ID))
+		return cmp.Or(cmp.Compare(b.LastTerm, a.LastTerm), cmp.Compare(b.LastIndex, a.LastIndex), followersFirst(a, b), cmp.Compare(a.ID, b.ID))
 	})
 	return orphans[0].Server, orphans[1].Server, true
+}
+
+// followersFirst prefers a voter that can be nominated. A candidate whose pre-vote was refused ignores the order, and waits for its
+// election timeout.
+func followersFirst(a, b voterProgress) int {
+	switch {
+	case a.IsCandidate == b.IsCandidate:
+		return 0
+	case b.IsCandidate:
+		return -1
+	}
+	return 1
 }

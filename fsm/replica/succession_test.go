@@ -13,6 +13,10 @@ func TestChooseSuccessor(t *testing.T) {
 	voter := func(id raft.ServerID, silence time.Duration, term, index uint64) voterProgress {
 		return voterProgress{raft.Server{ID: id}, ServerStats{LastContact: silence, LastTerm: term, LastIndex: index}}
 	}
+	candidate := func(v voterProgress) voterProgress {
+		v.IsCandidate = true
+		return v
+	}
 	for _, c := range []struct {
 		name                 string
 		voters               int
@@ -22,6 +26,8 @@ func TestChooseSuccessor(t *testing.T) {
 		{"equal logs", 3, []voterProgress{voter("2", lost, 4, 9), voter("3", lost, 4, 9)}, "2", "3"},
 		{"the longer log", 3, []voterProgress{voter("2", lost, 4, 9), voter("3", lost, 4, 10)}, "3", "2"},
 		{"the later term", 3, []voterProgress{voter("2", lost, 3, 20), voter("3", lost, 4, 10)}, "3", "2"},
+		{"the first is a candidate", 3, []voterProgress{candidate(voter("2", lost, 4, 9)), voter("3", lost, 4, 9)}, "3", "2"},
+		{"a candidate with the longer log", 3, []voterProgress{candidate(voter("2", lost, 4, 10)), voter("3", lost, 4, 9)}, "2", "3"},
 		{"one still follows", 3, []voterProgress{voter("2", lost, 4, 9), voter("3", follows, 4, 9)}, "", ""},
 		{"one cannot write", 3, []voterProgress{voter("2", lost, 4, 9), voter("3", noDisk, 0, 0)}, "", ""},
 		{"alone", 2, []voterProgress{voter("2", lost, 4, 9)}, "", ""},
