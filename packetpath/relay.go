@@ -524,8 +524,13 @@ func (w *worker) partnersFromMember(b []byte) {
 	if s == nil {
 		return
 	}
+	isHere := s.Route(w.Now) != nil
 	for b = b[vl1.AddressLen:]; len(b) > 0; b = b[vl1.AddressLen:] {
-		if partner := vl1.AddressFrom(b); !partner.Reserved() { // feature level 7 adds a reserved address
+		switch partner := vl1.AddressFrom(b); {
+		case partner.Reserved(): // feature level 7 adds such an address
+		case isHere: // the list of its former member comes after its partners were reset
+			w.repairs.Meet(s, partner)
+		default:
 			s.AddPartner(partner)
 		}
 	}

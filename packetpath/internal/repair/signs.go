@@ -1,6 +1,8 @@
 package repair
 
 import (
+	"net/netip"
+
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/placement"
@@ -120,7 +122,7 @@ func (w *Worker) NoteNewPath(s *session.Session, at, before *session.Path) {
 	case at.TCP || (before != nil && before.TCP):
 		w.noteConnection(s, at, before)
 	case before == nil:
-		if w.isLoggedAtOtherIP(s, at) {
+		if logged, _ := w.lastLogged(s, at.IsIPv6()); logged.IsValid() && logged.Addr() != at.Addr.Addr() {
 			w.noteRoam(s, at)
 		}
 	case before.Addr == at.Addr || w.Now-before.Heard.Load() > timing.PathExpiry: // no peer has a dead path to it
@@ -140,20 +142,35 @@ func (w *Worker) noteConnection(s *session.Session, at, before *session.Path) {
 		return
 	}
 	w.Offer(recovery.TCPChanged, s, at)
-	if before != nil && !before.TCP {
+	if w.hasLeftUDP(s, at, before) {
+		s.PartnersOrNew().Roamed(w.Now)
 		w.announce(recovery.PeerRoamed, s)
 	}
 }
 
-// isLoggedAtOtherIP reports whether the log has a device at another IP address, so recently that its partners may still send there.
-func (w *Worker) isLoggedAtOtherIP(s *session.Session, at *session.Path) bool {
+// hasLeftUDP reports whether a new connection replaces a UDP path. A client knows one relay, so it has reached any other member by UDP.
+func (w *Worker) hasLeftUDP(s *session.Session, at, before *session.Path) bool {
+	if before != nil {
+		return !before.TCP
+	}
+	_, member := w.lastLogged(s, at.IsIPv6())
+	return member != 0 && member != w.Member
+}
+
+// lastLogged returns where the log has a family of a device, if that is so recent that its partners may still send there. Otherwise the
+// endpoint is invalid, and the member is 0.
+func (w *Worker) lastLogged(s *session.Session, v6 bool) (netip.AddrPort, table.MemberID) {
 	var words table.Words
 	if !w.View.PeerHot(s.ID.Address, &words) {
-		return false
+		return netip.AddrPort{}, 0
 	}
-	logged, state := words.Endpoint(at.IsIPv6()), w.View.State()
+	state := w.View.State()
 	age := (int64(state.Seconds()) - int64(words.LastSeen())) * timing.Second
-	return logged.IsValid() && logged.Addr() != at.Addr.Addr() && age < state.Settings.KeepAlive.Milliseconds()+timing.PathExpiry
+	if age >= state.Settings.KeepAlive.Milliseconds()+timing.PathExpiry {
+		return netip.AddrPort{}, 0
+	}
+	member, _ := words.Attached(v6)
+	return words.Endpoint(v6), member
 }
 
 // noteRoam has a device and its peers reset, and its standby open the new NAT.
