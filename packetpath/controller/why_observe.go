@@ -26,6 +26,7 @@ const (
 	directWithin   = 2 * time.Second         // for two devices to find a direct path
 	observeWithin  = 3400 * time.Millisecond // for all but the sender's turn; a gateway reports a missing host after 3 s
 	measureWithin  = 2500 * time.Millisecond // from the first sample on
+	measureUntil   = 4500 * time.Millisecond // from the start on, so that the answer comes within 5 s
 )
 
 // polling is the state of [inquiry.Observe].
@@ -197,7 +198,7 @@ func (p *polling) measure(o *why.Observation, elapsed time.Duration) bool {
 		p.isMeasuring.Store(true)
 	}
 	took, hasBegun := elapsed-p.measuredFrom, o.Sender.Readings.Sent > 0 && o.Receiver.Readings.Sent > 0
-	return !o.IsMeasured() && took < measureWithin && (hasBegun || took < answeredWithin)
+	return !o.IsMeasured() && took < measureWithin && elapsed < measureUntil && (hasBegun || took < answeredWithin)
 }
 
 func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {
