@@ -47,6 +47,7 @@ type whyClient struct {
 	zerotier.Node
 	name, address string
 	ip            string
+	hasOnePort    bool // from its next start on
 }
 
 func (l *whyLab) must(err error) {
@@ -217,7 +218,7 @@ func (l *whyLab) filter(m *internet.Machine, hook, rule string) (undo func()) {
 // startClient starts a client with a planet, and has it join the network.
 func (l *whyLab) startClient(c *whyClient, planetDir string) {
 	l.Helper()
-	status := startNode(l.T, &c.Node, planetDir, zerotier.Home{})
+	status := startNode(l.T, &c.Node, planetDir, zerotier.Home{Settings: map[string]any{"allowSecondaryPort": !c.hasOnePort}})
 	c.address, c.name = status.Address, cmp.Or(c.name, "v"+status.Version)
 	l.cli(c, "join "+l.network)
 }

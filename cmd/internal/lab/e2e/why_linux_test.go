@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -375,9 +379,17 @@ func (s *whyStage) service() {
 	s.ctl("network", "service", "remove", "home", "web", "--yes")
 }
 
-// restoredPath leaves the sender with a direct path to a port that the receiver no longer has. Resets are off, as if one were lost.
+// restoredPath leaves the sender with a direct path that the receiver's router has forgotten. Resets are off, as if one were lost.
+//
+// Each client has one port meanwhile. The second one changes at each start. If the root used it, the receiver would count as roaming, and
+// have the sender reset. If the sender used it, it could prefer that dead path to the one that the check opens.
 func (s *whyStage) restoredPath() {
+	for _, c := range []*whyClient{s.from, s.to} {
+		c.hasOnePort = true
+		s.restart(c)
+	}
 	s.await("a direct path", func() bool { return s.works(s.ping) && s.isDirect() })
+	s.awaitDueIntroduction() // the check restores the path by one
 	rate := strings.TrimSpace(s.ctl("config", "get", "rescue_rate"))
 	s.ctl("config", "set", "rescue_rate", "0")
 	s.to.Process.Kill()
@@ -391,6 +403,33 @@ func (s *whyStage) restoredPath() {
 		s.Errorf("want the dead path that the check has found, got %+v", d)
 	}
 	s.ctl("config", "set", "rescue_rate", rate)
+	s.from.hasOnePort, s.to.hasOnePort = false, false // without a restart, whose resets would end the fault of the next stage
+}
+
+// awaitDueIntroduction waits until the members would introduce the sender and the receiver again. The two ping meanwhile.
+func (s *whyStage) awaitDueIntroduction() {
+	counts, since := s.introductions(), time.Now()
+	s.await("a whole interval without an introduction", func() bool {
+		if latest := s.introductions(); !slices.Equal(latest, counts) {
+			counts, since = latest, time.Now()
+		}
+		return s.works(s.ping) && time.Since(since) > packetpath.DefaultLimits().IntroductionInterval
+	})
+}
+
+// introductions returns the line of each member's metrics that counts them.
+func (s *whyStage) introductions() (lines []string) {
+	counter := regexp.MustCompile(`(?m)^rootd_introduction_pairs_total .*`)
+	for _, m := range s.members {
+		metrics, err := m.Get(s.Context(), "http://127.0.0.1:9994/metrics")
+		s.must(err)
+		line := counter.Find(metrics)
+		if line == nil {
+			s.Fatalf("the metrics of %s lack %s", m.Name, counter)
+		}
+		lines = append(lines, string(line))
+	}
+	return lines
 }
 
 // deadPath blocks the direct path. Both devices still answer the root, and have all they need. Later they fall back to the relay.
