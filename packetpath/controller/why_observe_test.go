@@ -17,8 +17,8 @@ func TestUnfinishedMeasurementEnds(t *testing.T) {
 	}{
 		{"it has time left", 500 * ms, 2900 * ms, true},
 		{"it has had its time", 500 * ms, 3000 * ms, false},
-		{"it has begun late", 2600 * ms, 4400 * ms, true},
-		{"the answer is due", 2600 * ms, 4500 * ms, false},
+		{"it has begun late", 2600 * ms, 4100 * ms, true},
+		{"the answer is due", 2600 * ms, 4200 * ms, false},
 	} {
 		p, o := &polling{inquiry: &inquiry{}}, &why.Observation{Sender: sampling, Receiver: sampling}
 		if !p.measure(o, c.began) {
