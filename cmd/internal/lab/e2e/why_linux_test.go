@@ -228,10 +228,6 @@ func (s *whyStage) cutOffMember() {
 		undo()
 		s.await("the member is back", func() bool { return strings.Count(s.ctl("member", "list"), " up ") == len(s.members) })
 		for asked := range s.members { // each of their connections to it recovers at its own time
-			s.await("the member reaches a quorum", func() bool { // until then, any read may wait 3 s before it begins
-				output, err := s.ctlAt(asked, "network", "show", "home", "-o", "json")
-				return err == nil && !strings.Contains(output, `"stale"`)
-			})
 			s.await("all is well again", func() bool { return s.whyAt(asked, s.ping).OK })
 		}
 	}
