@@ -26,8 +26,8 @@ const (
 	directWithin   = 2 * time.Second         // for two devices to find a direct path
 	observeWithin  = 3400 * time.Millisecond // for all but the sender's turn; a gateway reports a missing host after 3 s
 	measureWithin  = 2500 * time.Millisecond // from the first sample on
-	// measureUntil counts from the start on, so that the answer comes within 5 s. The calls before and after the check take half a second
-	// while the connections between members recover.
+	// measureUntil counts from the start of the observation, and leaves the rest of 5 s to the calls before and after it. A long wait for
+	// a quorum before it still delays the answer beyond that.
 	measureUntil = 4200 * time.Millisecond
 )
 
