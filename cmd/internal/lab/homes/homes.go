@@ -62,7 +62,9 @@ func Start(ctx context.Context, o Options) *Homes {
 
 // Stop ends all homes.
 func (hs *Homes) Stop() {
+	hs.mu.Lock() // so that no tunnel starts a goroutine during the wait
 	hs.stop()
+	hs.mu.Unlock()
 	hs.ending.Wait()
 }
 

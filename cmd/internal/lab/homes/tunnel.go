@@ -40,6 +40,9 @@ func (ts tunnels) Open(c *client.Client) {
 	t := &tunnel{close: cancel, out: make(chan []byte, queued)}
 	t.out <- []byte(greeting)
 	h.tunnel = t
+	if hs.ctx.Err() != nil { // a packet may arrive while the homes stop
+		return
+	}
 	from, to := h.first.o.Router[0].External[0], h.o.Relay
 	hs.ending.Go(func() {
 		defer h.withTunnel(t, h.closeTunnel)
