@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/forward"
 	"github.com/rootd/rootd/packetpath/internal/why"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/rpc"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
@@ -26,8 +27,7 @@ const (
 	directWithin   = 2 * time.Second         // for two devices to find a direct path
 	observeWithin  = 3400 * time.Millisecond // for all but the sender's turn; a gateway reports a missing host after 3 s
 	measureWithin  = 2500 * time.Millisecond // from the first sample on
-	// measureUntil counts from the start of the observation, and leaves the rest of 5 s to the calls before and after it. A long wait for
-	// a quorum before it still delays the answer beyond that.
+	// measureUntil includes the request's wait for a quorum, and leaves the rest of 5 s to the calls before and after the observation.
 	measureUntil = 4200 * time.Millisecond
 )
 
@@ -200,7 +200,8 @@ func (p *polling) measure(o *why.Observation, elapsed time.Duration) bool {
 		p.isMeasuring.Store(true)
 	}
 	took, hasBegun := elapsed-p.measuredFrom, o.Sender.Readings.Sent > 0 && o.Receiver.Readings.Sent > 0
-	return !o.IsMeasured() && took < measureWithin && elapsed < measureUntil && (hasBegun || took < answeredWithin)
+	hasTime := took < measureWithin && admin.WaitedForQuorum(p.ctx)+elapsed < measureUntil
+	return !o.IsMeasured() && hasTime && (hasBegun || took < answeredWithin)
 }
 
 func (p *polling) record(m *fsm.Member, device vl1.Address, r why.Report) {

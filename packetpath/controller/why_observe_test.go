@@ -20,7 +20,7 @@ func TestUnfinishedMeasurementEnds(t *testing.T) {
 		{"it has begun late", 2600 * ms, 4100 * ms, true},
 		{"the answer is due", 2600 * ms, 4200 * ms, false},
 	} {
-		p, o := &polling{inquiry: &inquiry{}}, &why.Observation{Sender: sampling, Receiver: sampling}
+		p, o := &polling{inquiry: &inquiry{ctx: t.Context()}}, &why.Observation{Sender: sampling, Receiver: sampling}
 		if !p.measure(o, c.began) {
 			t.Fatalf("%s: the measurement does not begin", c.name)
 		}

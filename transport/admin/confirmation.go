@@ -18,7 +18,10 @@ const confirmedHeader = "Rootd-Confirmed"
 const confirmedFor = 2 * time.Second
 
 // confirmation has the time at which the state was last confirmed. Any goroutine may use it.
-type confirmation struct{ at atomic.Pointer[time.Time] }
+type confirmation struct {
+	at     atomic.Pointer[time.Time]
+	waited atomic.Int64 // see [WaitedForQuorum]
+}
 
 func (c *confirmation) holds() bool {
 	at := c.at.Load()
@@ -47,11 +50,18 @@ func ConfirmOnce(ctx context.Context, confirm func(context.Context) error) error
 	if c.holds() {
 		return nil
 	}
+	began := time.Now()
 	err := confirm(ctx)
+	c.waited.Add(int64(time.Since(began)))
 	if err == nil {
 		c.at.Store(new(time.Now()))
 	}
 	return err
+}
+
+// WaitedForQuorum returns how long a request has spent in [ConfirmOnce]. Work that must answer in a fixed time has that much less.
+func WaitedForQuorum(ctx context.Context) time.Duration {
+	return time.Duration(confirmationOf(ctx).waited.Load())
 }
 
 // shareConfirmation lets a request begin with the server's last confirmation, if its client has had a confirmed answer from this server.

@@ -88,14 +88,21 @@ func withStale(h http.Header, body any) any {
 	return body
 }
 
-// quickWithin limits the wait for reads that programs poll, or that have short timeouts.
-const quickWithin = 1500 * time.Millisecond
+// These limit the wait for a quorum.
+const (
+	quickWithin     = 1500 * time.Millisecond // for reads that programs poll, or that have short timeouts
+	diagnosisWithin = time.Second             // for a [Diagnosis], whose test packets need the rest of 5 s
+)
 
 // SyncQuickly prepares the answer to a read: it waits briefly until the source is current, or else sets [StaleHeader]. A source that is
 // not a [Syncer] is always current.
 func SyncQuickly(ctx context.Context, source any, h http.Header) {
+	syncWithin(ctx, quickWithin, source, h)
+}
+
+func syncWithin(ctx context.Context, limit time.Duration, source any, h http.Header) {
 	if s, ok := source.(Syncer); ok {
-		ctx, cancel := context.WithTimeout(ctx, quickWithin)
+		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		s.Staleness(ctx).SetHeader(h)
 	}
@@ -111,7 +118,9 @@ func (s *Server) syncFirst(r *route, next http.HandlerFunc) http.HandlerFunc {
 		ownCopy, _ := strconv.ParseBool(req.URL.Query().Get("stale"))
 		switch {
 		case r == snapshot.route && !ownCopy: // the state comes from the leader
-		case r == status.route, r == diagnose.route, r == enforcement.route:
+		case r == diagnose.route, r == lookUpNetwork.route && req.URL.Query().Get("with") == WithDiagnosis:
+			syncWithin(req.Context(), diagnosisWithin, source, w.Header())
+		case r == status.route, r == enforcement.route:
 			SyncQuickly(req.Context(), source, w.Header())
 		default:
 			source.Staleness(req.Context()).SetHeader(w.Header())

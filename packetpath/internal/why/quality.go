@@ -78,7 +78,11 @@ func (d *diagnosis) quality() bool {
 	path := d.out.Path
 	inUse, throughMembers, ok := d.seen.qualities()
 	if !ok {
-		d.note("quality", admin.CheckNotMade, "loss and delay were not measured: a client or a server did not pass the samples on")
+		reason := "a client or a server did not pass the samples on"
+		if !d.seen.IsMeasured() && d.seen.Sender.Readings.Arrived.Count > 0 && d.seen.Receiver.Readings.Arrived.Count > 0 {
+			reason = "the time of the check has run out; ask again"
+		}
+		d.note("quality", admin.CheckNotMade, "loss and delay were not measured: "+reason)
 		d.caveat = "; loss and delay were not measured"
 		return true
 	}

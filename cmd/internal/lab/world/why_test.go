@@ -3,6 +3,7 @@ package world
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -380,4 +381,40 @@ func TestWhyWithMembersInTrouble(t *testing.T) {
 		scanner.set(func() { scanner.unplugged = true })
 		l.why(l.hosts[0], "laptop scanner", admin.CauseUnknown, "scanner was not reached") // it may have gone to another member
 	})
+}
+
+// A member that is half cut off still expects a quorum, so the request waits for that before the check begins.
+func TestWhyAnswersInTimeWithoutAQuorum(t *testing.T) {
+	for _, tc := range []struct {
+		name, want string
+		fault      func(*system)
+	}{
+		{"the longest observation", "a firewall on scanner drops tcp/9100", func(s *system) { s.firewall = true }},
+		{"the longest measurement", "not measured: the time of the check has run out", func(s *system) { s.losesEvery = 3 }},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			withTwoSystems(t, func(l *lan, _, _ *system) {
+				leader := l.leader().host
+				asked := l.hosts[slices.IndexFunc(l.hosts, func(h *host) bool { return h != leader })]
+				l.system(asked, "phone")
+				scanner := l.system(asked, "scanner")
+				time.Sleep(5 * time.Second) // until the log has the member of both
+				scanner.set(func() { tc.fault(scanner) })
+				l.cut(asked, leader, true)
+				defer l.cut(asked, leader, false)
+
+				c, reads, began := asked.adminClient(), new(admin.Reads), time.Now()
+				defer c.Close()
+				q := &admin.NetworkLookup{Network: l.id.String(), With: admin.WithDiagnosis, Device: "phone", To: "scanner", Protocol: "tcp/9100"}
+				found, err := c.LookUpNetwork(admin.WithReads(l.ctx, reads), q)
+				if err != nil {
+					l.Fatal(err)
+				}
+				took, got := time.Since(began), fmt.Sprint(found.Diagnosis.Checks)
+				if !strings.Contains(got, tc.want) || reads.Stale() == nil || took > 5*time.Second {
+					l.Errorf("want %q, marked as stale, within 5 s; got after %v, stale %v: %s", tc.want, took, reads.Stale(), got)
+				}
+			})
+		})
+	}
 }
