@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,17 +17,21 @@ const (
 	idleDevices = 10
 )
 
-// watched is a process whose idleness is measured.
+// idleTwins is the number of equal processes whose mean is one sample. The CPU times of two idle processes of one program differ by up to
+// a tenth, for all their lives. More rounds cannot average that out: one pair would often differ beyond [leastDifference] in every round.
+const idleTwins = 5
+
+// watched has the processes of one build in one role.
 type watched struct {
 	role, subject string
-	pid           int
+	pids          []int
 }
 
 // idle measures what members do while nobody asks anything of them. They hardly compete, so all run at the same time.
 func (s *session) idle(ctx context.Context) error {
 	var all []*rootd
 	var starting errgroup.Group
-	for _, b := range s.builds {
+	for _, b := range slices.Repeat(s.builds, idleTwins) {
 		alone, withDevices, three := &rootd{build: b}, &rootd{build: b}, &rootd{build: b}
 		all = append(all, alone, withDevices, three)
 		starting.Go(func() error { return alone.start(ctx, s.dir, 1) })
@@ -52,7 +57,7 @@ func (s *session) idle(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		processes = append(processes, roles...)
+		processes = addTwins(processes, roles)
 	}
 	for range s.rounds {
 		if err := s.watchIdle(ctx, processes); err != nil {
@@ -67,18 +72,46 @@ func (r *rootd) roles(ctx context.Context) ([]watched, error) {
 	pids := r.pids()
 	switch {
 	case len(r.swarms) > 0:
-		return []watched{{fmt.Sprintf("alone with %d devices", idleDevices), r.name, pids[0]}}, nil
+		return []watched{{fmt.Sprintf("alone with %d devices", idleDevices), r.name, pids[:1]}}, nil
 	case len(pids) == 1:
-		return []watched{{"alone", r.name, pids[0]}}, nil
+		return []watched{{"alone", r.name, pids[:1]}}, nil
 	}
 	leader, err := r.leader(ctx)
-	return []watched{{"follower", r.name, pids[(leader+1)%len(pids)]}, {"leader", r.name, pids[leader]}}, err
+	return []watched{{"follower", r.name, []int{pids[(leader+1)%len(pids)]}}, {"leader", r.name, []int{pids[leader]}}}, err
+}
+
+// addTwins adds processes to those of the same build and role.
+func addTwins(all, more []watched) []watched {
+	for _, w := range more {
+		i := slices.IndexFunc(all, func(twins watched) bool { return twins.role == w.role && twins.subject == w.subject })
+		if i < 0 {
+			all = append(all, w)
+		} else {
+			all[i].pids = slices.Concat(all[i].pids, w.pids)
+		}
+	}
+	return all
+}
+
+// meanUsage returns what each of the processes has used on average, without its memory.
+func (w watched) meanUsage() (mean usage, err error) {
+	n := len(w.pids)
+	for _, pid := range w.pids {
+		u, err := usageOf(pid)
+		if err != nil {
+			return mean, err
+		}
+		mean.cpu += u.cpu / time.Duration(n)
+		mean.wakeUps += u.wakeUps / float64(n)
+		mean.written += u.written / float64(n)
+	}
+	return mean, nil
 }
 
 func (s *session) watchIdle(ctx context.Context, processes []watched) (err error) {
 	before := make([]usage, len(processes))
 	for i, p := range processes {
-		if before[i], err = usageOf(p.pid); err != nil {
+		if before[i], err = p.meanUsage(); err != nil {
 			return err
 		}
 	}
@@ -87,7 +120,7 @@ func (s *session) watchIdle(ctx context.Context, processes []watched) (err error
 	}
 	const day, seconds = float64(24 * time.Hour / idleWindow), float64(idleWindow / time.Second)
 	for i, p := range processes {
-		after, err := usageOf(p.pid)
+		after, err := p.meanUsage()
 		if err != nil {
 			return err
 		}
