@@ -53,7 +53,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	bin := flags.String("bin", "bin", "`directory` of make build")
 	base := flags.String("base", "", "`directory` of another build to compare with")
 	only := flags.String("only", "packets,writes,idle", "`benchmarks` to run, of packets, writes, large, idle, flood and apply")
-	flags.IntVar(&s.rounds, "rounds", 9, "turns of each build; with fewer than 4, no difference counts as beyond the noise")
+	flags.IntVar(&s.rounds, "rounds", 9, "turns of each build; with fewer than 4, a verdict is not reliable")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -76,23 +76,36 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return errors.Join(append(failures, s.table.print(stdout), s.table.verdict())...)
 }
 
-// measure runs a benchmark. If figures are suspect, it measures these again, with new processes and twice as many rounds.
+// measure runs a benchmark. It measures suspect figures again with twice as many rounds, and those that are then undecided with four times
+// as many.
 func (s *session) measure(ctx context.Context, name string, benchmark func(*session, context.Context) error) error {
 	fmt.Fprintf(s.progress, "measuring %s\n", name)
 	s.table.running = name
 	if err := s.run(ctx, benchmark); err != nil {
 		return err
 	}
-	suspects := s.table.suspects(name)
-	if len(suspects) == 0 {
-		return nil
-	}
-	fmt.Fprintf(s.progress, "measuring again, because this build may be worse in:\n  %s\n", strings.Join(suspects, "\n  "))
-	second := &session{builds: s.builds, rounds: 2 * s.rounds, wanted: suspects, progress: s.progress, table: table{running: name}}
-	if err := second.run(ctx, benchmark); err != nil {
+	if err := s.measureAgain(ctx, benchmark, s.table.suspects(name), 2*s.rounds); err != nil {
 		return err
 	}
-	s.table.replace(suspects, &second.table)
+	undecided := s.table.undecided(name)
+	if err := s.measureAgain(ctx, benchmark, undecided, 4*s.rounds); err != nil {
+		return err
+	}
+	s.table.judgeByRatio(undecided)
+	return nil
+}
+
+// measureAgain replaces the samples of some figures with those of new processes.
+func (s *session) measureAgain(ctx context.Context, benchmark func(*session, context.Context) error, figures []string, rounds int) error {
+	if len(figures) == 0 {
+		return nil
+	}
+	fmt.Fprintf(s.progress, "measuring again, because this build may be worse in:\n  %s\n", strings.Join(figures, "\n  "))
+	again := &session{builds: s.builds, rounds: rounds, wanted: figures, progress: s.progress, table: table{running: s.table.running}}
+	if err := again.run(ctx, benchmark); err != nil {
+		return err
+	}
+	s.table.replace(figures, &again.table)
 	return nil
 }
 

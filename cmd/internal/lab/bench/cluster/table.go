@@ -27,6 +27,8 @@ type row struct {
 	subjects []string
 	samples  map[string][]float64 // by subject, in the order of the rounds
 	from     string               // the benchmark
+	// byRatio is set after a third measurement. Its rounds need not agree, but its ratio must be beyond [suspectDifference].
+	byRatio bool
 }
 
 // table collects the samples of all figures.
@@ -79,15 +81,30 @@ const suspectDifference = 0.15
 // many runs, and a process can be slower than its twin for all its life. So only a second measurement decides.
 func (t *table) suspects(benchmark string) (names []string) {
 	for _, r := range t.rows {
-		ratio, verdict := r.compare(baseline)
-		if r.higherIsBetter {
-			ratio = 1 / ratio
-		}
-		if r.from == benchmark && (verdict == "worse" || ratio > 1+suspectDifference) {
+		if r.from == benchmark && r.isSuspect() {
 			names = append(names, r.name)
 		}
 	}
 	return names
+}
+
+// undecided returns the suspects of a benchmark whose rounds disagree too often for a verdict. Periodic figures are left out: most of their
+// rounds lack the rare event, so more rounds would not agree either.
+func (t *table) undecided(benchmark string) (names []string) {
+	for _, r := range t.rows {
+		if _, verdict := r.compare(baseline); r.from == benchmark && r.isSuspect() && verdict == "" && !r.periodic {
+			names = append(names, r.name)
+		}
+	}
+	return names
+}
+
+func (r *row) isSuspect() bool {
+	ratio, verdict := r.compare(baseline)
+	if r.higherIsBetter {
+		ratio = 1 / ratio
+	}
+	return verdict == "worse" || ratio > 1+suspectDifference
 }
 
 // replace takes the samples of some figures from another table.
@@ -96,6 +113,15 @@ func (t *table) replace(names []string, from *table) {
 		at := slices.IndexFunc(from.rows, func(other *row) bool { return other.figure == r.figure })
 		if at >= 0 && slices.Contains(names, r.name) {
 			t.rows[i] = from.rows[at]
+		}
+	}
+}
+
+// judgeByRatio ends the doubt about some figures: a large difference does not pass because the machine is noisy.
+func (t *table) judgeByRatio(names []string) {
+	for _, r := range t.rows {
+		if slices.Contains(names, r.name) {
+			r.byRatio = true
 		}
 	}
 }
@@ -123,6 +149,9 @@ func (r *row) compare(other string) (ratio float64, verdict string) {
 	}
 	isHigher := ratio > 1+leastDifference && chance(higher, lower) <= greatestChance
 	isLower := ratio < 1-leastDifference && chance(lower, higher) <= greatestChance
+	if r.byRatio {
+		isHigher, isLower = ratio > 1+suspectDifference, 1/ratio > 1+suspectDifference
+	}
 	switch {
 	case !isHigher && !isLower:
 		return ratio, ""

@@ -105,8 +105,8 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	switch {
 	case flags.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
-	case c.rounds < 1 || c.length < 100*time.Millisecond:
-		return errors.New("need at least one round of at least 100ms")
+	case c.rounds < 1 || c.length < turnLength:
+		return fmt.Errorf("need at least one round of at least %v", turnLength)
 	case min(c.clients, c.otherClients) < 100 || c.clients >= maxClients:
 		return fmt.Errorf("need 100 clients at least, and fewer than %d", maxClients)
 	case c.mix == 0 && c.peers < c.clients:

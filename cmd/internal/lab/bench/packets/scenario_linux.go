@@ -17,6 +17,8 @@ type scenario struct {
 	asked float64 // the greatest acceptable ratio; 0: no limit
 	// rest is how long clients must be silent before the run, because a root answers each only at intervals.
 	rest time.Duration
+	// inTurns divides the time of a round into turns of [turnLength], which the servers take one after the other.
+	inTurns bool
 	// prepare brings the clients into the state that the run needs. It is not measured, and may be nil.
 	prepare func(l *lab, s *server)
 	run     func(l *lab, s *server) (outcome, error)
@@ -38,6 +40,10 @@ type outcome struct {
 	late       []time.Duration // latencies, if the packets came at a fixed rate
 }
 
+// turnLength is short, so that all servers meet the same conditions in a round. On a shared host, the CPU time of a busy server changes by
+// a factor of two from one second to the next.
+const turnLength = 100 * time.Millisecond
+
 const (
 	window    = 1024                    // packets in flight in a closed loop, so that the server is never idle
 	burst     = 32                      // consecutive packets of one client
@@ -48,7 +54,7 @@ const (
 func loopbackScenarios() []scenario {
 	relay := func(row int) func(*lab, *server) (outcome, error) {
 		return func(l *lab, s *server) (outcome, error) {
-			return l.load.closed(s.at, l.c.length, 0, row, (*load).frame), nil
+			return l.load.closed(s.at, turnLength, 0, row, (*load).frame), nil
 		}
 	}
 	rate := func(perSecond int) func(*lab, *server) (outcome, error) {
@@ -66,8 +72,8 @@ func loopbackScenarios() []scenario {
 		return once(func(l *load, p *peer, buf []byte) []byte { return l.request(p, v, buf) })
 	}
 	return []scenario{
-		{name: "relay, unrelated packets", stage: paired, asked: 1.20, run: relay(1)},
-		{name: "relay, bursts of 32 of a flow", stage: paired, asked: 0.50, run: relay(burst)},
+		{name: "relay, unrelated packets", stage: paired, asked: 1.20, inTurns: true, run: relay(1)},
+		{name: "relay, bursts of 32 of a flow", stage: paired, asked: 0.50, inTurns: true, run: relay(burst)},
 		{name: "relay, 10,000/s", stage: paired, asked: 1.20, run: rate(10_000)},
 		{name: "relay, 60,000/s", stage: paired, asked: 1.50, run: rate(60_000)},
 		{name: "relay, first packet of a pair", stage: paired, run: once((*load).frameToRandom)},
@@ -198,44 +204,72 @@ func (l *load) answerUntil(end time.Time) {
 	}
 }
 
+// cost is what a server has spent on the runs of one round.
+type cost struct {
+	outcome
+	cpu   time.Duration
+	asked int // keep-alive requests of the root
+}
+
 // round runs a scenario against each server, and adds the figures to its result.
 func (l *lab) round(r *result) error {
-	for k := range l.servers {
-		s := &l.servers[k]
-		time.Sleep(r.scenario.rest) //nolint:forbidigo // a fixed pause, not a wait for a state
-		l.load.at(s.at)
-		if err := l.warmUp(s); err != nil {
-			return err
-		}
-		if r.scenario.prepare != nil {
-			r.scenario.prepare(l, s)
-		}
-		before, err := s.cpu()
-		if err != nil {
-			return err
-		}
-		asked := l.load.asked
-		o, err := r.scenario.run(l, s)
-		if err != nil {
-			return err
-		}
-		after, err := s.cpu()
-		if err != nil {
-			return err
-		}
-		if o.back <= o.sent/10 {
-			return fmt.Errorf("%d of %d packets came back from %s: the machine is too busy, or -clients is too small%s", o.back, o.sent, s.name, s.output())
-		}
-		// The root's own keep-alive requests count as one packet each way, like a relay.
-		r.NS[k] = append(r.NS[k], float64(after-before)/float64(o.back+l.load.asked-asked))
-		r.Back[k] = append(r.Back[k], float64(o.back))
-		r.Lost[k] += o.sent - o.back
-		if len(o.late) > 0 {
-			slices.Sort(o.late)
-			r.P50[k] = append(r.P50[k], float64(o.late[len(o.late)/2])/1e3)
-			r.P99[k] = append(r.P99[k], float64(o.late[len(o.late)*99/100])/1e3)
+	turns := 1
+	if r.scenario.inTurns {
+		turns = int(l.c.length / turnLength)
+	}
+	costs := make([]cost, len(l.servers))
+	for range turns {
+		for k := range l.servers {
+			if err := l.turn(r.scenario, &l.servers[k], &costs[k]); err != nil {
+				return err
+			}
 		}
 	}
+	for k, c := range costs {
+		if s := &l.servers[k]; c.back <= c.sent/10 {
+			return fmt.Errorf("%d of %d packets came back from %s: the machine is too busy, or -clients is too small%s", c.back, c.sent, s.name, s.output())
+		}
+		// The root's own keep-alive requests count as one packet each way, like a relay.
+		r.NS[k] = append(r.NS[k], float64(c.cpu)/float64(c.back+c.asked))
+		r.Back[k] = append(r.Back[k], float64(c.back))
+		r.Lost[k] += c.sent - c.back
+		if len(c.late) > 0 {
+			slices.Sort(c.late)
+			r.P50[k] = append(r.P50[k], float64(c.late[len(c.late)/2])/1e3)
+			r.P99[k] = append(r.P99[k], float64(c.late[len(c.late)*99/100])/1e3)
+		}
+	}
+	return nil
+}
+
+// turn runs a scenario against one server, and adds to its cost.
+func (l *lab) turn(sc scenario, s *server, c *cost) error {
+	time.Sleep(sc.rest) //nolint:forbidigo // a fixed pause, not a wait for a state
+	l.load.at(s.at)
+	if err := l.warmUp(s); err != nil {
+		return err
+	}
+	if sc.prepare != nil {
+		sc.prepare(l, s)
+	}
+	before, err := s.cpu()
+	if err != nil {
+		return err
+	}
+	asked := l.load.asked
+	o, err := sc.run(l, s)
+	if err != nil {
+		return err
+	}
+	after, err := s.cpu()
+	if err != nil {
+		return err
+	}
+	c.cpu += after - before
+	c.asked += l.load.asked - asked
+	c.sent += o.sent
+	c.back += o.back
+	c.late = append(c.late, o.late...)
 	return nil
 }
 
