@@ -114,7 +114,7 @@ bench-compare: ; @$(MAKE) long NAME=benchmarks
 crowd: ; @$(MAKE) long NAME=crowd
 
 .PHONY: nightly
-nightly: ## Run the long tests that a release must pass; a stopped run goes on [PARTS="e2e fuzz"] [AGAIN=1] [ZEROTIER="1.14/zerotier-one …"]
+nightly: ## Run the long tests that a release must pass; a stopped run goes on [PARTS="e2e stories"] [AGAIN=1] [ZEROTIER="1.14/zerotier-one …"]
 	@.ci/nightly $(if $(AGAIN),--again) $(PARTS)
 
 .PHONY: bench
