@@ -11,7 +11,8 @@ import (
 // A packet takes a detour if its usual way is missing or in doubt: the receiver has no path here, has stopped answering on it, or is at a
 // member that is silent. The detour is the receiver's other address family, another root, or else a third member.
 //
-// Only a packet that comes straight from its sender takes a detour, and the detour counts as a hop. So no packet takes two.
+// Only a packet that comes straight from its sender takes a detour, and the detour counts as a hop. So no packet returns to another root.
+// But that root does not know which member here has the family that works. So a copy of a packet with one hop goes to the other family.
 
 // inDoubt reports whether packets on a path probably do not arrive.
 func (w *worker) inDoubt(at *session.Path) bool {
@@ -21,14 +22,18 @@ func (w *worker) inDoubt(at *session.Path) bool {
 
 // detour sends a datagram another way, and reports whether it has dealt with it. avoid is the member that should have the receiver.
 func (w *worker) detour(b []byte, hopByte int, from session.Origin, avoid table.MemberID) bool {
-	if b[hopByte]&7 != 0 {
-		return false
-	}
-	dest := vl1.AddressFrom(b[8:])
-	if w.root.upstreamOf(dest) != nil {
+	hops, dest := b[hopByte]&7, vl1.AddressFrom(b[8:])
+	if hops > 1 || w.root.upstreamOf(dest) != nil {
 		return false
 	}
 	member := w.otherMemberOf(dest, avoid)
+	if hops == 1 {
+		if member != 0 && (!from.Addr.IsValid() || w.mayRelay(b, from)) {
+			w.Inc(Detours)
+			w.toOtherFamily(member, dest, b, hopByte)
+		}
+		return false
+	}
 	if member == 0 && !w.hasRootFor(dest) {
 		return avoid != w.Member && w.viaThirdMember(dest, b, from)
 	}
@@ -38,15 +43,20 @@ func (w *worker) detour(b []byte, hopByte int, from session.Origin, avoid table.
 	}
 	w.Inc(Detours)
 	if member != 0 {
-		b[hopByte]++
-		w.handOver(member, dest, b)
-		b[hopByte]--
+		w.toOtherFamily(member, dest, b, hopByte)
 	}
 	// The log may name a member for a family that the receiver has dropped long ago. A packet that arrives twice does less harm.
 	if member == 0 || (avoid == w.Member && w.hasRootFor(dest) && !w.isThirdMember(dest, from)) {
 		w.pass(b, hopByte, w.Around.Via)
 	}
 	return true
+}
+
+// toOtherFamily sends a copy of a datagram, with one more hop, to the member that has the other family of its receiver.
+func (w *worker) toOtherFamily(member table.MemberID, dest vl1.Address, b []byte, hopByte int) {
+	b[hopByte]++
+	w.handOver(member, dest, b)
+	b[hopByte]--
 }
 
 // isThirdMember reports whether a member has handed over a datagram for a peer that the log does not have here. No way to the peer has
