@@ -176,6 +176,8 @@ linters:
       - path: ^transport/vl1/ # the protocol needs the low-level Salsa20 functions
         linters: [staticcheck]
         text: golang.org/x/crypto/salsa20/salsa is deprecated
+      - linters: [staticcheck] # recovery keys are classic ones, and age does not seal a backup to both kinds
+        text: filippo.io/age.(GenerateX25519Identity|ParseRecipients) is deprecated
       - path: _test\.go
         linters: [unparam, errcheck, bodyclose]
       - path: ^cmd/internal/lab/world/ # it runs only in tests, and in virtual time

@@ -77,15 +77,13 @@ test: ## Run the quick tests, and the main job with real processes [PKGS=./...]
 # These packages only compute, and the race detector slows them down: a passphrase would take up to 40 s.
 NO_RACE := golang.org/x/crypto/scrypt crypto/internal/fips140/edwards25519/...
 
-# One processor: in Go 1.26 all timers of a synctest bubble share one context of the race detector, which crashes if two threads use it.
-# The detector compares the order of accesses, so it finds races on one processor, too.
-# It also tracks all memory, so larger heaps save nothing, and all calls, so inlining does.
+# The detector tracks all memory, so larger heaps save nothing, and all calls, so inlining does.
 # The tests that only start programs are left out: those have no detector.
 .PHONY: race
 race: override INLINING := on
 race: ## Run all quick tests with the race detector [PKGS=./...]
 	@CGO_ENABLED=1 $(GO_GC) test $(TEST_FLAGS) $(QUICK) -race $(NO_RACE:%=-gcflags=%=-race=false) -exec 'env GOGC=100' \
-		-cpu 1 -parallel 2 -timeout 1h -skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $$($(WITH_TESTS))
+		-parallel 2 -timeout 1h -skip '^(TestMainJob|TestProgramOfAnOlderVersion)$$' $$($(WITH_TESTS))
 
 .PHONY: lint
 lint: ## Check format, vet, linters, import arrows, the heads of if in new code

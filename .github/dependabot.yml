@@ -11,6 +11,8 @@ updates:
         versions: [">= 1.8.0"]
       - dependency-name: github.com/hashicorp/raft-boltdb/v2 # v2.4.2 needs raft v1.8.0
         versions: [">= 2.4.0"]
+      - dependency-name: github.com/hashicorp/go-metrics # Raft v1.7.3 needs the package compat
+        versions: [">= 0.7.0"]
   - package-ecosystem: github-actions
     directory: /
     schedule: {interval: monthly}

@@ -12,26 +12,13 @@ minimize=10x
 
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
-output=$scratch/output
 
 # run_target DIRECTORY TARGET
 # The test program is kept, so that Go links it once for all targets of a package. make lint runs vet.
 # Fuzzing compiles all packages once more, which takes longer than the short runs. Inlining would make it longer still.
 run_target() {
   "$GO" test -vet=off -gcflags 'all=-dwarf=false -l' -ldflags '-s -w' -o "$scratch/fuzz.test" \
-    -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -parallel "$workers" -fuzzminimizetime "$minimize" "$1" </dev/null | tee "$output"
-}
-
-# Go before 1.27 sometimes reports the end of the time as a failure: go.dev/issue/75804. The target then runs again, which also replays
-# a failing input that was found in the last moment. A few of a hundred runs end like that, so one repetition is not always enough.
-fuzz_target() {
-  local repetitions=0 most=3
-  until run_target "$@"; do
-    grep -qx '    context deadline exceeded' "$output" || return
-    ((repetitions < most)) || return
-    repetitions=$((repetitions + 1))
-    echo "Go has reported the end of the time as a failure; running $2 again"
-  done
+    -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" -parallel "$workers" -fuzzminimizetime "$minimize" "$1" </dev/null
 }
 
 failed=0 targets=0
@@ -39,7 +26,7 @@ for dir in $("$GO" list -f '{{.Dir}}' "${@:-./...}"); do
   while read -r target; do
     targets=$((targets + 1))
     echo "--- ${dir#"$PWD"/} $target"
-    fuzz_target "$dir" "$target" || failed=$((failed + 1))
+    run_target "$dir" "$target" || failed=$((failed + 1))
   done < <(sed -nE 's/^func (Fuzz[A-Za-z0-9_]*)\(.*/\1/p' /dev/null "$dir"/*_test.go 2>/dev/null)
 done
 echo "fuzz targets: $targets, failing: $failed"

@@ -5,7 +5,7 @@ cd "$(dirname "$0")/.."
 
 GO=${GO:-go}
 GOFUMPT=mvdan.cc/gofumpt@v0.12.0
-GOLANGCI=github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+GOLANGCI=github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # The linters compute much, so they keep the inlining that make lint turns off.
 run=("$GO" run -gcflags=all=-dwarf=false)

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 GO=${GO:-go}
-GOVULNCHECK=golang.org/x/vuln/cmd/govulncheck@v1.8.0
+GOVULNCHECK=golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

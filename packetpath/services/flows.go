@@ -205,9 +205,8 @@ func (n *node) has(t *tuple) bool {
 	if !n.runs.Load() {
 		return false
 	}
-	e, ok := n.stack.FindTransportEndpoint(protocolOf(t.service.Addr()), tcp.ProtocolNumber, stack.TransportEndpointID{
-		LocalAddress: address(t.service.Addr()), LocalPort: t.service.Port(), RemoteAddress: address(t.device.Addr()), RemotePort: t.device.Port(),
-	}, nic).(*tcp.Endpoint)
+	id := stack.TransportEndpointID{Local: t.service, Remote: t.device}
+	e, ok := n.stack.FindTransportEndpoint(protocolOf(t.service.Addr()), tcp.ProtocolNumber, id, nic).(*tcp.Endpoint)
 	return ok && e.EndpointState() != tcp.StateListen
 }
 
@@ -470,7 +469,7 @@ func (f *flows) recall(set *network.Set, id vl2.NetworkID, device vl1.Address) (
 
 // handshake returns the second packet of a TCP handshake, from the service to the device.
 func handshake(t *tuple) []byte {
-	from, to := address(t.service.Addr()), address(t.device.Addr())
+	from, to := t.service.Addr(), t.device.Addr()
 	b := make([]byte, ipv6Header+header.TCPMinimumSize)
 	if t.service.Addr().Is4() {
 		b = b[:header.IPv4MinimumSize+header.TCPMinimumSize]

@@ -177,7 +177,7 @@ func appendAdvertisement(self mac, target, to netip.Addr) []byte {
 	r = append(append(r, target.AsSlice()...), 2, 1)
 	r = append(r, self[:]...)
 	sum := header.ICMPv6Checksum(header.ICMPv6ChecksumParams{
-		Header: header.ICMPv6(r[ipv6Header:]), Src: address(target), Dst: address(to),
+		Header: header.ICMPv6(r[ipv6Header:]), Src: target, Dst: to,
 	})
 	binary.BigEndian.PutUint16(r[ipv6Header+2:], sum)
 	return r

@@ -193,14 +193,12 @@ func (l *lab) machine(number int, change func(*network.Device)) *machine {
 		if a.Is6() {
 			p = ipv6.ProtocolNumber
 		}
-		if err := m.stack.AddProtocolAddress(1, tcpip.ProtocolAddress{Protocol: p, AddressWithPrefix: tcpip.AddrFromSlice(a.AsSlice()).WithPrefix()}, stack.AddressProperties{}); err != nil {
+		address := tcpip.ProtocolAddress{Protocol: p, AddressWithPrefix: netip.PrefixFrom(a, a.BitLen())}
+		if err := m.stack.AddProtocolAddress(1, address, stack.AddressProperties{}); err != nil {
 			l.Fatal(err)
 		}
 	}
-	all := func(s string) tcpip.Subnet {
-		p := netip.MustParsePrefix(s)
-		return tcpip.AddressWithPrefix{Address: tcpip.AddrFromSlice(p.Addr().AsSlice())}.Subnet()
-	}
+	all := netip.MustParsePrefix
 	m.stack.SetRouteTable([]tcpip.Route{{Destination: all("0.0.0.0/0"), NIC: 1}, {Destination: all("::/0"), NIC: 1}})
 
 	ctx, cancel := context.WithCancel(context.Background())
@@ -349,7 +347,7 @@ func (m *machine) expect(verb vl1.Verb) vl1.Packet {
 }
 
 func at(ip netip.Addr, port uint16) tcpip.FullAddress {
-	return tcpip.FullAddress{NIC: 1, Addr: tcpip.AddrFromSlice(ip.AsSlice()), Port: port}
+	return tcpip.FullAddress{NIC: 1, Addr: ip, Port: port}
 }
 
 // echo is a service that returns what it gets.

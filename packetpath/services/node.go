@@ -138,8 +138,6 @@ func (n *node) opened(change int64) {
 	check(n.stack.SetTransportProtocolOption(tcp.ProtocolNumber, &out))
 }
 
-func address(a netip.Addr) tcpip.Address { return tcpip.AddrFromSlice(a.AsSlice()) }
-
 func protocolOf(a netip.Addr) tcpip.NetworkProtocolNumber {
 	if a.Is4() {
 		return ipv4.ProtocolNumber
@@ -197,7 +195,7 @@ func (n *node) apply(c *conf) {
 	}
 	for ip := range n.addresses {
 		if !c.owned[ip] {
-			n.stack.RemoveAddress(nic, address(ip))
+			n.stack.RemoveAddress(nic, ip)
 			delete(n.addresses, ip)
 		}
 	}
@@ -206,7 +204,7 @@ func (n *node) apply(c *conf) {
 	n.listenOn(c, func(s socket) bool { return s.protocol == network.TCP })
 	for ip := range c.owned {
 		if !n.addresses[ip] {
-			a := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: address(ip).WithPrefix()}
+			a := tcpip.ProtocolAddress{Protocol: protocolOf(ip), AddressWithPrefix: netip.PrefixFrom(ip, ip.BitLen())}
 			if err := n.stack.AddProtocolAddress(nic, a, stack.AddressProperties{}); err != nil {
 				n.Log.Error("an address of a service is not served", "error", fmt.Errorf("%s in network %s: %s", ip, n.id, err))
 				continue
@@ -233,7 +231,7 @@ func (n *node) listenOn(c *conf, chosen func(socket) bool) {
 func (n *node) reset(ports map[netip.AddrPort]bool) {
 	for _, e := range n.stack.RegisteredEndpoints() {
 		if e, ok := e.(*tcp.Endpoint); ok {
-			if id := e.Info().(*stack.TransportEndpointInfo).ID; ports[netip.AddrPortFrom(addrOf(id.LocalAddress), id.LocalPort)] {
+			if id := e.Info().(*stack.TransportEndpointInfo).ID; ports[id.Local] {
 				e.Abort()
 			}
 		}

@@ -43,7 +43,7 @@ func socketsOf(s *network.Service, ip netip.Addr) (all []socket) {
 
 // listen opens a socket and starts its handler.
 func (n *node) listen(s socket) (err error) {
-	at := tcpip.FullAddress{NIC: nic, Addr: address(s.at), Port: s.port}
+	at := tcpip.FullAddress{NIC: nic, Addr: s.at, Port: s.port}
 	var pc *gonet.UDPConn
 	if s.protocol != network.TCP {
 		if pc, err = gonet.DialUDP(n.stack, &at, nil, protocolOf(s.at)); err != nil {
@@ -86,9 +86,9 @@ func (n *node) listen(s socket) (err error) {
 // connect connects a device to the target of a port. The device's handshake completes only after the target has answered.
 func (n *node) connect(r *tcp.ForwarderRequest) {
 	id := r.ID()
-	device := addrOf(id.RemoteAddress)
-	p := n.conf.Load().port(&tuple{network: n.id, protocol: network.TCP, service: netip.AddrPortFrom(addrOf(id.LocalAddress), id.LocalPort)})
-	ctx := n.ports.enter(socket{p.Service, addrOf(id.LocalAddress), network.TCP, id.LocalPort}, &n.wg)
+	device := id.Remote.Addr()
+	p := n.conf.Load().port(&tuple{network: n.id, protocol: network.TCP, service: id.Local})
+	ctx := n.ports.enter(socket{p.Service, id.Local.Addr(), network.TCP, id.Local.Port()}, &n.wg)
 	if ctx == nil {
 		r.Complete(true)
 		return
@@ -167,11 +167,6 @@ func accept(queue *waiter.Queue, e tcpip.Endpoint) *accepted {
 func (c *accepted) SetLinger(sec int) error {
 	c.end.SocketOptions().SetLinger(tcpip.LingerOption{Enabled: sec >= 0, Timeout: time.Duration(max(0, sec)) * time.Second})
 	return nil
-}
-
-func addrOf(a tcpip.Address) netip.Addr {
-	ip, _ := netip.AddrFromSlice(a.AsSlice())
-	return ip
 }
 
 // listener counts its connections.

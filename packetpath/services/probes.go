@@ -84,7 +84,7 @@ func icmpv4Packet(from, to netip.Addr, ttl uint8, message []byte) []byte {
 	header.ICMPv4(message).SetChecksum(^checksum.Checksum(message, 0))
 	ip := header.IPv4(append(make([]byte, header.IPv4MinimumSize), message...))
 	ip.Encode(&header.IPv4Fields{
-		TotalLength: uint16(len(ip)), TTL: ttl, Protocol: protoICMPv4, SrcAddr: address(from), DstAddr: address(to),
+		TotalLength: uint16(len(ip)), TTL: ttl, Protocol: protoICMPv4, SrcAddr: from, DstAddr: to,
 	})
 	ip.SetChecksum(^ip.CalculateChecksum())
 	return ip
@@ -92,11 +92,11 @@ func icmpv4Packet(from, to netip.Addr, ttl uint8, message []byte) []byte {
 
 func icmpv6Packet(from, to netip.Addr, hopLimit uint8, message []byte) []byte {
 	icmp := header.ICMPv6(message)
-	icmp.SetChecksum(header.ICMPv6Checksum(header.ICMPv6ChecksumParams{Header: icmp, Src: address(from), Dst: address(to)}))
+	icmp.SetChecksum(header.ICMPv6Checksum(header.ICMPv6ChecksumParams{Header: icmp, Src: from, Dst: to}))
 	ip := header.IPv6(append(make([]byte, ipv6Header), message...))
 	ip.Encode(&header.IPv6Fields{
 		PayloadLength: uint16(len(message)), TransportProtocol: protoICMPv6, HopLimit: hopLimit,
-		SrcAddr: address(from), DstAddr: address(to),
+		SrcAddr: from, DstAddr: to,
 	})
 	return ip
 }

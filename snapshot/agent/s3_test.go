@@ -27,7 +27,7 @@ import (
 )
 
 // startS3 starts an S3-compatible server with a bucket and returns its address. With ROOTD_S3_SERVER it is that program, a versitygw
-// (go install github.com/versity/versitygw/cmd/versitygw@v1.8.0), which checks signatures and keeps files; else one in this process.
+// (go install github.com/versity/versitygw/cmd/versitygw@v1.12.0), which checks signatures and keeps files; else one in this process.
 func startS3(t *testing.T) (endpoint, access, secret string) {
 	t.Helper()
 	access, secret = "backup", "correct-horse-battery"

@@ -251,6 +251,7 @@ func newRoot(e *env) *cobra.Command {
 	root.SetOut(e.stdout)
 	root.SetErr(e.stderr)
 	root.SetFlagErrorFunc(flagError)
+	listSwitchesByName(root)
 
 	socket := cmp.Or(e.setting("ROOTD_SOCKET"), e.setting("ROOTD_ADMIN_SOCKET")) // the second one is the setting of rootd
 	f := root.PersistentFlags()

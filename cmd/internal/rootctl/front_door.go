@@ -39,6 +39,22 @@ func addCommands(root *cobra.Command, e *env) {
 	}
 }
 
+// nameOnly hides from pflag that a value belongs to a switch. The switch still needs no argument.
+type nameOnly struct{ pflag.Value }
+
+// listSwitchesByName makes the help show --yes, where pflag would show --yes[=true|false].
+func listSwitchesByName(root *cobra.Command) {
+	usage := root.UsageFunc()
+	root.SetUsageFunc(func(c *cobra.Command) error {
+		c.Flags().VisitAll(func(f *pflag.Flag) {
+			if f.Value.Type() == "bool" {
+				f.Value = nameOnly{f.Value}
+			}
+		})
+		return usage(c)
+	})
+}
+
 // addFormer adds commands under their former names. They keep working, but no help shows them.
 func addFormer(parent *cobra.Command, former map[string]*cobra.Command) {
 	for name, c := range former {

@@ -194,10 +194,9 @@ func neighbourRequest(wanted, asker netip.Addr, askerMAC []byte) Frame {
 
 // packet puts an IP header before a body, and sets the checksum of the body.
 func packet(from, to netip.Addr, protocol, hops uint8, body []byte) Frame {
-	source, dest := tcpip.AddrFromSlice(from.AsSlice()), tcpip.AddrFromSlice(to.AsSlice())
 	var pseudo uint16
 	if protocol != ICMP {
-		pseudo = header.PseudoHeaderChecksum(tcpip.TransportProtocolNumber(protocol), source, dest, uint16(len(body)))
+		pseudo = header.PseudoHeaderChecksum(tcpip.TransportProtocolNumber(protocol), from, to, uint16(len(body)))
 	}
 	sum := ^checksum.Checksum(body, pseudo)
 	if sum == 0 {
@@ -208,12 +207,12 @@ func packet(from, to netip.Addr, protocol, hops uint8, body []byte) Frame {
 		h := make(header.IPv6, header.IPv6MinimumSize)
 		h.Encode(&header.IPv6Fields{
 			PayloadLength: uint16(len(body)), TransportProtocol: tcpip.TransportProtocolNumber(protocol), HopLimit: hops,
-			SrcAddr: source, DstAddr: dest,
+			SrcAddr: from, DstAddr: to,
 		})
 		return Frame{etherIPv6, append(h, body...)}
 	}
 	h := make(header.IPv4, header.IPv4MinimumSize)
-	h.Encode(&header.IPv4Fields{TotalLength: uint16(len(h) + len(body)), TTL: hops, Protocol: protocol, SrcAddr: source, DstAddr: dest})
+	h.Encode(&header.IPv4Fields{TotalLength: uint16(len(h) + len(body)), TTL: hops, Protocol: protocol, SrcAddr: from, DstAddr: to})
 	h.SetChecksum(^h.CalculateChecksum())
 	return Frame{etherIPv4, append(h, body...)}
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-const axePackage = "axe-core@4.14.1"
+const axePackage = "axe-core@4.14.2"
 
 // tab is a tab of a real browser. It counts what its user does.
 type tab struct {

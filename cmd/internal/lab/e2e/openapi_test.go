@@ -19,7 +19,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-const generatorPackage = "swagger-typescript-api@13.13.0"
+const generatorPackage = "swagger-typescript-api@13.15.0"
 
 // TestGeneratedClient has a public generator make a client from the description that rootd serves.
 func TestGeneratedClient(t *testing.T) {

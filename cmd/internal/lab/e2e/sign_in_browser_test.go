@@ -15,7 +15,7 @@ import (
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
-const providerPackage = "oidc-provider@8.8.1"
+const providerPackage = "oidc-provider@9.17.0"
 
 // startRealProvider starts a certified provider that others wrote, and returns its issuer.
 func startRealProvider(t *testing.T, redirect, secret string) string {

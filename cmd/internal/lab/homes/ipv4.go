@@ -19,7 +19,7 @@ func newIPv4(from, to netip.Addr, protocol tcpip.TransportProtocolNumber, payloa
 	p := header.IPv4(append(make([]byte, header.IPv4MinimumSize), payload...))
 	p.Encode(&header.IPv4Fields{
 		TotalLength: uint16(len(p)), TTL: ttl, Protocol: uint8(protocol),
-		SrcAddr: tcpip.AddrFrom4(from.As4()), DstAddr: tcpip.AddrFrom4(to.As4()),
+		SrcAddr: from, DstAddr: to,
 	})
 	p.SetChecksum(^p.CalculateChecksum())
 	return IPv4(p)

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 
 	"github.com/miekg/dns"
-	"gvisor.dev/gvisor/pkg/tcpip"
 	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/rootd/rootd/transport/vl1"
@@ -45,7 +44,7 @@ func datagram(from, to netip.Addr, payload []byte) []byte {
 	ip := header.IPv4(b)
 	ip.Encode(&header.IPv4Fields{
 		TotalLength: uint16(len(b)), TTL: 64, Protocol: uint8(header.UDPProtocolNumber),
-		SrcAddr: tcpip.AddrFrom4(from.As4()), DstAddr: tcpip.AddrFrom4(to.As4()),
+		SrcAddr: from, DstAddr: to,
 	})
 	ip.SetChecksum(^ip.CalculateChecksum())
 	header.UDP(ip.Payload()).Encode(&header.UDPFields{SrcPort: clientPort, DstPort: dnsPort, Length: uint16(len(ip.Payload()))})

@@ -61,7 +61,7 @@ func (g *generator) aim(l *load, s *server) error {
 
 func (h *head) write(w wire, from, to netip.AddrPort, packet []byte) {
 	const size = header.UDPMinimumSize + frameSize
-	source, dest := tcpip.AddrFrom4(from.Addr().As4()), tcpip.AddrFrom4(to.Addr().As4())
+	source, dest := from.Addr(), to.Addr()
 	header.Ethernet(h[:]).Encode(&header.EthernetFields{
 		SrcAddr: tcpip.LinkAddress(w.load.HardwareAddr), DstAddr: tcpip.LinkAddress(w.server.HardwareAddr), Type: header.IPv4ProtocolNumber,
 	})

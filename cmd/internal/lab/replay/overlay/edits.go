@@ -43,7 +43,6 @@ func edits() []edit {
 		begin("runtime/proc.go", "runqput", "if replayHoldsBack(gp) { return }"),
 		begin("runtime/proc.go", "globrunqput", "if replayHoldsBack(gp) { return }"),
 		begin("runtime/proc.go", "schedule", "replayBeforeSchedule()"),
-		begin("runtime/proc.go", "park_m", "replayBeforePark(gp)"),
 		begin("runtime/proc.go", "goexit0", "if replay.turn.ptr() == gp { replayNextTurn() }"),
 		begin("runtime/proc.go", "Gosched", "if getg().bubble != nil { replay.turn = 0 }"),
 		begin("runtime/coro.go", "coroswitch", "if "+hasTurn+" { replay.turn = c.gp }"),
@@ -53,14 +52,15 @@ func edits() []edit {
 
 		// Random numbers: of math/rand, maps, select, and timers that are due at the same time.
 		begin("runtime/rand.go", "rand", "return replayOwnCounters().next()"),
-		replace("runtime/rand.go", "mp.cheaprand = rand()", "mp.cheaprand = bootstrapRand()"), // threads start at any moment
+		replace("runtime/rand.go", "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(bootstrapRand())"), // threads start at any moment
+		replace("runtime/rand.go", "mp.cheaprand64 = rand()", "mp.cheaprand64 = bootstrapRand()"),
 		replace("runtime/select.go", "cheaprandn(", "randn("),
 		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = replayRankOf(t)"),
 		replace("runtime/time.go", "t.isChan = true", "t.isChan, t.rand = true, rand32()"),
 		replace("runtime/select.go", "return uintptr(unsafe.Pointer(c))", "return replaySortKey(c)"),
 
 		// The hashes of maps.
-		replace("runtime/alg.go", "bootstrapRand()", "rand()"),
+		replace("internal/runtime/maps/runtime_alg.go", "bootstrapRand()", "rand()"),
 		replace("runtime/mheap.go", "case _KindSpecialBubble:", "case _KindSpecialBubble, replayKindNumber:"),
 
 		// A collection would empty pools and caches at any moment, and what fills them again may draw random numbers.
@@ -74,8 +74,14 @@ func edits() []edit {
 		begin("crypto/ecdh/x25519.go", "x25519ScalarMult",
 			"if replayRecall(dst, scalar, point) { return }; defer replayRemember(dst, scalar, point)"),
 	}
-	for _, file := range []string{"map", "table", "runtime", "runtime_fast32", "runtime_fast64"} {
+	for _, file := range []string{"map", "table", "runtime"} {
 		all = append(all, replace("internal/runtime/maps/"+file+".go", "typ.Hasher(", "replayHash(typ, "))
+	}
+	// For keys of one word, maps do not call the hash function of the type.
+	const hashesWord = "if memHashAESImplemented && UseAeshash {"
+	const hashesPointer = "if typ.Key.Pointers() { k := key; hash = replayHash(typ, abi.NoEscape(unsafe.Pointer(&k)), m.seed) } else "
+	for _, file := range []string{"runtime_fast32", "runtime_fast64"} {
+		all = append(all, replace("internal/runtime/maps/"+file+".go", hashesWord, hashesPointer+hashesWord))
 	}
 	return all
 }
