@@ -67,7 +67,7 @@ func TestAccess(t *testing.T) {
 	m.must(mode(fsm.AccessList, deny(root)))
 	refused("1 2 4")
 	m.must(mode(fsm.AccessNetworks))
-	m.must(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}})
+	m.must(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}})
 	refused("1 2 4")
 	m.must(mode(fsm.AccessEverybody, fsm.AccessRule{Address: 2}))
 	refused("")

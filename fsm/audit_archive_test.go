@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/record"
 )
 
 func TestFloodErasesNoRecordOfOthers(t *testing.T) {
@@ -34,7 +33,7 @@ func TestFloodErasesNoRecordOfOthers(t *testing.T) {
 		{"without room", 0, 10, 10, true},
 		{"after keep_changes", m.View().State().Settings.KeepChanges.Milliseconds(), 10, 0, false},
 	} {
-		m.must(&fsm.SetRecords{Edit: record.Edit{Changes: m.View().State().ExpiredAudit(m.now+step.age, step.limit)}})
+		m.must(&fsm.SetRecords{Changes: m.View().State().ExpiredAudit(m.now+step.age, step.limit)})
 		all := slices.Collect(m.View().State().AuditRecords())
 		sorted := slices.IsSortedFunc(all, func(a, b fsm.AuditRecord) int { return int(b.Time - a.Time) })
 		if len(all) != fsm.MaxAudit+step.left || !sorted || (all[len(all)-1] == first) != step.keepsTheFirst {

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/fsm"
-	"github.com/rootd/rootd/fsm/record"
 )
 
 func withDetails(author, what, details string) *fsm.Audit {
@@ -61,7 +60,7 @@ func TestAuditDetails(t *testing.T) {
 	}
 
 	later := m.now + m.View().State().Settings.KeepChanges.Milliseconds()
-	m.must(&fsm.SetRecords{Edit: record.Edit{Changes: m.View().State().ExpiredAudit(later, fsm.MaxArchivedAudit)}})
+	m.must(&fsm.SetRecords{Changes: m.View().State().ExpiredAudit(later, fsm.MaxArchivedAudit)})
 	if expired := m.View().State().ExpiredAuditDetails(fsm.MaxAllAuditDetails); len(expired) != 2 {
 		t.Errorf("%d details expire with their records, want 2", len(expired))
 	}
@@ -80,7 +79,7 @@ func TestFloodErasesNoDetailsOfOthers(t *testing.T) {
 		m.must(withDetails("token ci", "change", details))
 		m.must(withDetails(fmt.Sprint(fsm.InvitationAuthor, i), "change", details))
 	}
-	m.must(&fsm.SetRecords{Edit: record.Edit{Changes: m.View().State().ExpiredAuditDetails(limit)}})
+	m.must(&fsm.SetRecords{Changes: m.View().State().ExpiredAuditDetails(limit)})
 
 	s, lines, kept := m.View().State(), 0, map[string]int{}
 	for r := range s.AuditRecords() {

@@ -69,7 +69,7 @@ func TestAudit(t *testing.T) {
 	same()
 	m.must(createLAN())
 	same()
-	m.must(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}})
+	m.must(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}})
 	same()
 }
 

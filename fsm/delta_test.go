@@ -28,7 +28,7 @@ func decisions(m *machine) *rapid.Generator[fsm.Command] {
 			return deauthorize(device)
 		case 3:
 			return rapid.SampledFrom([]*fsm.Network{
-				createLAN(), createLAN(), {Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}},
+				createLAN(), createLAN(), {Op: network.NetworkDelete, To: network.Network{ID: lan}},
 			}).Draw(t, "network")
 		case 4:
 			return fsm.Asked{AskedDevices: network.AskedDevices{{Network: lan, Device: vl1.Identity{Address: device}}}}

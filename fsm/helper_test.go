@@ -374,15 +374,15 @@ func examples() []fsm.Command {
 		operation(3, fsm.OperationBegin),
 		operation(3, fsm.OperationEnd),
 		&fsm.Operate{ID: fsm.OperationID{1}, Phase: fsm.OperationBegin, What: "upgrade", By: "ann", Text: "step", Plan: "{}"},
-		&fsm.MemberResume{MemberUp: fsm.MemberUp{ID: 2, Name: "nyc", Version: "0.2", Feature: 4}, Epoch: 7},
-		&fsm.SetDocument{Document: fsm.Document{Name: "backup", Text: "{}"}, Replaces: [32]byte{1}},
+		&fsm.MemberResume{ID: 2, Name: "nyc", Version: "0.2", Feature: 4, Epoch: 7},
+		&fsm.SetDocument{Name: "backup", Text: "{}", Replaces: [32]byte{1}},
 		&fsm.TokenCreate{ID: fsm.TokenID{7}, SecretHash: [32]byte{8}, Expires: began, Terms: fsm.TokenTerms{MoreUses: 4}},
 		&fsm.ClusterJoin{Token: fsm.TokenID{7}, KeyHash: fsm.KeyHash{2}},
-		&fsm.SetRecords{Edit: record.Edit{
+		&fsm.SetRecords{
 			Conditions: []record.Condition{{Collection: "a", Key: "k", Version: record.Version{1, 2}}, {Collection: "b", Whole: true}},
 			Changes:    []record.Record{{Collection: "a", Key: "k", Network: 7, Value: "{}"}, {Collection: "b"}},
-		}},
-		&fsm.RestoreRecords{ID: fsm.RestoreID{1}, Edit: record.Edit{Changes: []record.Record{{Collection: "a", Value: "1"}}}},
+		},
+		&fsm.RestoreRecords{ID: fsm.RestoreID{1}, Changes: []record.Record{{Collection: "a", Value: "1"}}},
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 func TestMemberResume(t *testing.T) {
 	m := newMachine(t)
 	resume := func(epoch uint16) uint16 {
-		return m.must(&fsm.MemberResume{MemberUp: fsm.MemberUp{ID: 1, Name: "ams", Version: "2.0.0", Feature: 4}, Epoch: epoch}).Epoch
+		return m.must(&fsm.MemberResume{ID: 1, Name: "ams", Version: "2.0.0", Feature: 4, Epoch: epoch}).Epoch
 	}
 	epoch := m.must(&fsm.MemberUp{ID: 1, Name: "ams", Feature: 4}).Epoch
 	m.must(&fsm.Set{Key: "feature_level", Value: "4"})

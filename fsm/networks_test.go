@@ -16,13 +16,13 @@ import (
 const lan = vl2.NetworkID(0x8056c2e21c000001)
 
 func createLAN() *fsm.Network {
-	return &fsm.Network{Change: network.Change{
+	return &fsm.Network{
 		Op: network.NetworkCreate, Set: network.NetworkAssign | network.NetworkRoutes | network.NetworkPools,
 		To: network.Network{
 			ID: lan, AssignV4: true, Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.1.0.0/16")}},
 			Pools: []network.Pool{{First: netip.MustParseAddr("10.1.0.1"), Last: netip.MustParseAddr("10.1.255.254")}},
 		},
-	}}
+	}
 }
 
 func authorize(as ...vl1.Address) fsm.Devices {

@@ -15,7 +15,7 @@ import (
 
 var (
 	finalize  = &fsm.Set{Key: "feature_level", Value: "5"}
-	deleteLAN = &fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}}
+	deleteLAN = &fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}}
 
 	invitation = record.Record{Collection: record.Invitations, Key: "c0", Network: lan, Value: `{"uses":1}`}
 	barred     = record.Record{Collection: record.BarredPeople, Key: "ann@example.net", Value: "{}"}
@@ -145,7 +145,7 @@ func TestRestoreOfRecordsIsWholeOrNothing(t *testing.T) {
 	begin := &fsm.Restore{ID: id, Step: fsm.RestoreBegin, Settings: []fsm.KeyValue{{"max_peers", "30"}}}
 	end := &fsm.Restore{ID: id, Step: fsm.RestoreEnd}
 	page := record.Record{Collection: "pages", Value: "1"}
-	staged := &fsm.RestoreRecords{ID: id, Edit: record.Edit{Conditions: []record.Condition{{Collection: "pages"}}, Changes: []record.Record{page}}}
+	staged := &fsm.RestoreRecords{ID: id, Conditions: []record.Condition{{Collection: "pages"}}, Changes: []record.Record{page}}
 
 	m.must(begin)
 	m.must(finalize)

@@ -118,7 +118,7 @@ func TestRefusedRequestStaysRefused(t *testing.T) {
 	if r := m.send(create); !errors.Is(r.Err, network.ErrExists) {
 		t.Fatalf("first copy: %v, want %v", r.Err, network.ErrExists)
 	}
-	m.must(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}})
+	m.must(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}})
 	r, state := m.send(create), m.View().State()
 	if networks, _ := state.Networks.Len(); !errors.Is(r.Err, fsm.ErrRefusedEarlier) || networks != 0 || len(state.Audit.Records) != 0 {
 		t.Errorf("second copy: %v, %d networks, records %v; want a refusal and nothing", r.Err, networks, state.Audit.Records)

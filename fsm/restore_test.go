@@ -189,7 +189,7 @@ func TestRestoreNetworks(t *testing.T) {
 	}
 	deleted := func() {
 		t.Helper()
-		m.must(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}})
+		m.must(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}})
 	}
 	gone := func(when string) {
 		t.Helper()

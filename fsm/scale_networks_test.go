@@ -29,13 +29,13 @@ func TestNetworksScale(t *testing.T) {
 	id := func(n int) vl2.NetworkID { return vl2.MakeNetworkID(0xa11ce, uint32(n)) }
 	began := time.Now()
 	for n := range networks {
-		m.must(&fsm.Network{Change: network.Change{
+		m.must(&fsm.Network{
 			Op: network.NetworkCreate, Set: network.NetworkName | network.NetworkAssign | network.NetworkRoutes | network.NetworkPools,
 			To: network.Network{
 				ID: id(n), Name: "net" + strconv.Itoa(n), AssignV4: true, Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.0.0.0/8")}},
 				Pools: []network.Pool{{First: netip.MustParseAddr("10.0.0.1"), Last: netip.MustParseAddr("10.255.255.254")}},
 			},
-		}})
+		})
 	}
 	t.Logf("%d networks created, each in %v", networks, (time.Since(began) / networks).Round(time.Microsecond/10))
 

@@ -25,7 +25,7 @@ const (
 func timedMachine(t *testing.T) (*machine, vl2.NetworkID) {
 	m, id := newMachine(t), vl2.MakeNetworkID(bootstrap().Root.Address, 1)
 	m.must(&fsm.Set{Key: "feature_level", Value: "4"})
-	m.must(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: id}}})
+	m.must(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: id}})
 	return m, id
 }
 

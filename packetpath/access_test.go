@@ -28,7 +28,7 @@ func authorize(a vl1.Address, yes bool) fsm.Devices {
 func TestRefusedDevices(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {
 		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 		a := l.clientAt(0, 1, "192.0.2.7:40000")
 		l.Apply(authorize(a.ID.Address, true))
 		l.Apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
@@ -152,7 +152,7 @@ func TestAccessChangesUnderLoad(t *testing.T) {
 			}
 		}
 	}
-	apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+	apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 	apply(authorize(a.ID.Address, true))
 	apply(authorize(b.ID.Address, true))
 	rules := []fsm.AccessRule{{Address: a.ID.Address, Verdict: fsm.AccessAllow}, {Address: b.ID.Address, Verdict: fsm.AccessAllow}}
@@ -190,7 +190,7 @@ func frameBetween(from, to *device) vl1.Packet {
 func TestGuestsAreSlower(t *testing.T) {
 	inCluster(t, 1, nil, func(l *lab) {
 		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 		mine, allowed, guest := l.clientAt(0, 1, "192.0.2.7:40000"), l.clientAt(0, 2, "192.0.2.8:40000"), l.clientAt(0, 3, "192.0.2.9:40000")
 		l.Apply(authorize(mine.ID.Address, true))
 		l.Apply(&fsm.SetAccess{Rules: []fsm.AccessRule{{Address: allowed.ID.Address, Verdict: fsm.AccessAllow}}})

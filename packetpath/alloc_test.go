@@ -195,7 +195,7 @@ func (b *bench) close(tb testing.TB, more int) {
 	const id = vl2.NetworkID(0x8056c2e21c000001)
 	commands := []fsm.Command{
 		&fsm.Bootstrap{ID: [16]byte{1}, Name: "x", Root: b.w.Self.Identity, Created: 1},
-		&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: id}}},
+		&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: id}},
 		&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks},
 	}
 	var devices network.DeviceChanges

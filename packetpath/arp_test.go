@@ -16,7 +16,7 @@ import (
 
 // assignAddress makes a network in which a client has an address, and returns the group for ARP of that.
 func (l *lab) assignAddress(owner *client) vl1.Group {
-	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+	l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 	assigned := []netip.Addr{netip.MustParseAddr("10.0.0.1")}
 	device := network.Device{Network: lan, Address: owner.ID.Address, Authorized: true, Addresses: assigned}
 	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized | network.DeviceAddresses, To: device}}})

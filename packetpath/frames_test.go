@@ -88,7 +88,7 @@ func TestRootIsKnownToOtherRoots(t *testing.T) {
 		if b, _ := bob.datagram(); b != nil {
 			t.Fatalf("a root without networks sends %x", b)
 		}
-		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: vl2.MakeNetworkID(l.Self.Address, 1)}}})
+		l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: vl2.MakeNetworkID(l.Self.Address, 1)}})
 		time.Sleep(25 * time.Second)
 		b, from := bob.datagram()
 		if p := vl1.Packet(b); p == nil || p.Verb() != vl1.VerbHello || p.Source() != l.Self.Address || from != rootV4 {

@@ -22,7 +22,7 @@ func (c *client) reasons() (all []string) {
 
 // admitHub makes a network with a bridge and its user.
 func (l *lab) admitHub(hub, user *client) {
-	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+	l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 	l.Apply(authorize(user.ID.Address, true))
 	bridge := network.Device{Network: lan, Address: hub.ID.Address, Authorized: true, Bridge: true}
 	l.Apply(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceBridge | network.DeviceAuthorized, To: bridge}}})
@@ -65,7 +65,7 @@ func TestPeersOfADeviceThatRoamsAreFoundInTheLog(t *testing.T) {
 			inCluster(t, 2, nil, func(l *lab) {
 				l.rescue(nil) // publishes a planet
 				l.Apply(&fsm.Set{Key: "feature_level", Value: "7"})
-				l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+				l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 				roamer, stranger := l.clientAt(0, 1, "192.0.2.7:40000").attach(), l.clientAt(0, 2, "192.0.2.8:40000").attach()
 				near, far := l.clientAt(0, 3, "192.0.2.9:40000").attach(), l.clientAt(1, 4, "192.0.2.10:40000").attach()
 				l.Apply(authorize(near.ID.Address, true))

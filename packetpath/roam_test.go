@@ -140,7 +140,7 @@ func TestADeviceThatWasShutOutGetsNoNewAddress(t *testing.T) {
 	inLab(t, nil, func(l *lab) {
 		a, b := l.partners()
 		l.Apply(&fsm.Set{Key: "feature_level", Value: "3"})
-		l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		l.Apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 		l.Apply(authorize(a.ID.Address, true))
 		l.Apply(&fsm.SetAccess{SetMode: true, Mode: fsm.AccessNetworks})
 		a.roam("198.51.100.7:40000")

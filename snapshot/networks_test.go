@@ -25,10 +25,10 @@ const (
 
 func (c *cluster) create(id vl2.NetworkID, name string) {
 	c.t.Helper()
-	c.do(&fsm.Network{Change: network.Change{
+	c.do(&fsm.Network{
 		Op: network.NetworkCreate, Set: network.NetworkName | network.NetworkAssign | network.NetworkRoutes | network.NetworkPools,
 		To: network.Network{ID: id, Name: name, AssignV4: true, Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.0.0.0/8")}}, Pools: []network.Pool{{First: netip.MustParseAddr("10.0.0.1"), Last: netip.MustParseAddr("10.255.255.254")}}},
-	}})
+	})
 }
 
 // devices applies the same change to many devices, beginning with the address first.
@@ -55,8 +55,8 @@ func TestCompareNetworks(t *testing.T) {
 	c.devices(office, 1, 3, network.DeviceAuthorized, in)
 	old := c.archive(c.secrets, snapshot.Seal{})
 	c.create(lab, "lab")
-	c.do(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: office}}})
-	c.do(&fsm.Network{Change: network.Change{Set: network.NetworkMTU | network.NetworkRules, To: network.Network{ID: home, MTU: 1400, Rules: vl2.AppendRules(nil, vl2.AcceptAll())}}})
+	c.do(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: office}})
+	c.do(&fsm.Network{Set: network.NetworkMTU | network.NetworkRules, To: network.Network{ID: home, MTU: 1400, Rules: vl2.AppendRules(nil, vl2.AcceptAll())}})
 	c.devices(home, 1, 1, network.DeviceName, network.Device{Name: "printer"})
 	c.devices(home, 2, 1, network.DeviceAuthorized, network.Device{})
 	c.devices(home, 7, 1, network.DeviceAuthorized, in)

@@ -21,7 +21,7 @@ import (
 func signedArchive(t testing.TB) []byte {
 	t.Helper()
 	c := newClusterAt(t, "5", 3)
-	c.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: "notes", Value: "a"}}}})
+	c.do(&fsm.SetRecords{Changes: []record.Record{{Collection: "notes", Value: "a"}}})
 	key, _ := age.GenerateX25519Identity()
 	seal, err := snapshot.SealTo(key.Recipient().String())
 	frozen, freezeErr := c.Freeze()

@@ -60,7 +60,7 @@ func TestRenewAtStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &Authority{self: self{logger: slog.New(slog.DiscardHandler)}, dir: dir, keychain: chain}
+	a := &Authority{logger: slog.New(slog.DiscardHandler), dir: dir, keychain: chain}
 	a.signs.Store(dir.Authority)
 	first := chain.Load().Credential.Self()
 	step := func(what string, now time.Time, wantNew bool) {

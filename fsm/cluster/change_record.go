@@ -150,7 +150,7 @@ func (l *Log) removeFromAudit(ctx context.Context, deletions []record.Record) {
 	if len(deletions) == 0 {
 		return
 	}
-	_, err := l.replica.Submit(ctx, &fsm.Proposal{Command: &fsm.SetRecords{Edit: record.Edit{Changes: deletions}}})
+	_, err := l.replica.Submit(ctx, &fsm.Proposal{Command: &fsm.SetRecords{Changes: deletions}})
 	if err != nil && ctx.Err() == nil {
 		l.logger.Warn("old records of changes are still in the log; retrying", "error", err)
 	}

@@ -20,7 +20,7 @@ func recordingMember(t *testing.T, level int) *Auditor {
 	s := soleMember(t)
 	propose(t, s, bootstrap)
 	propose(t, s, &fsm.Set{Key: "feature_level", Value: strconv.Itoa(level)})
-	propose(t, s, &fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: recordedNetwork}}})
+	propose(t, s, &fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: recordedNetwork}})
 	s.log.describe = new(DescribeDeltaFunc)
 	*s.log.describe = func(before, after *fsm.State, _ *network.Delta) *admin.ChangeDetails {
 		old, _ := before.Networks.Network(recordedNetwork)
@@ -32,7 +32,7 @@ func recordingMember(t *testing.T, level int) *Auditor {
 }
 
 func renaming(name string) *fsm.Network {
-	return &fsm.Network{Change: network.Change{Set: network.NetworkName, To: network.Network{ID: recordedNetwork, Name: name}}}
+	return &fsm.Network{Set: network.NetworkName, To: network.Network{ID: recordedNetwork, Name: name}}
 }
 
 // rename makes a change with a record, and returns the number of requests that the log has got for it.

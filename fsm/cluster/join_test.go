@@ -18,7 +18,7 @@ import (
 func TestCheckRejoin(t *testing.T) {
 	e1, e2 := netip.MustParseAddrPort("192.0.2.1:9993"), netip.MustParseAddrPort("[2001:db8::1]:9993")
 	member := fsm.Member{ID: 3, Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e1, e2}, KeyHash: fsm.KeyHash{7}, Status: fsm.StatusDown}
-	same := join.Request{Application: join.Application{Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e2, e1}}, KeyHash: fsm.KeyHash{7}}
+	same := join.Request{Name: "m3", Address: "192.0.2.1:9995", Endpoints: []netip.AddrPort{e2, e1}, KeyHash: fsm.KeyHash{7}}
 	for name, row := range map[string]struct {
 		change func(*join.Request, *fsm.Member)
 		code   join.Code

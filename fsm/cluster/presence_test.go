@@ -54,7 +54,7 @@ func TestSaveAfterFailure(t *testing.T) {
 // An address at which a member answered counts until the log has a newer one.
 func TestAddressOf(t *testing.T) {
 	t.Parallel()
-	p := &Presence{self: self{id: 1}, known: map[table.MemberID]*memberRecord{
+	p := &Presence{id: 1, known: map[table.MemberID]*memberRecord{
 		2: {Address: "found:1", Logged: "logged:1"},
 		3: {Address: "found:1", Logged: "older:1"},
 		4: {Address: "found:1"},

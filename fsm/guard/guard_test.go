@@ -39,7 +39,7 @@ func newMember(t *testing.T, judge guard.Judge) *member {
 	m := &member{T: t, machine: machine}
 	m.apply(&fsm.Bootstrap{ID: [16]byte{1}, Name: "alice", Root: vl1.Identity{Address: 1, Key: vl1.PublicKey{1}}, Created: 1})
 	m.apply(&fsm.Set{Key: "feature_level", Value: "7"})
-	m.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: home}}})
+	m.apply(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: home}})
 	m.apply(authorizing(true))
 	m.SetJudge(judge)
 	return m

@@ -97,7 +97,7 @@ func ownerBucket(owner string) uint64 {
 // Classes yields the classes of a network. Their order is the same at all members.
 func (s *Set) Classes(id vl2.NetworkID) iter.Seq[Class] {
 	return func(yield func(Class) bool) {
-		s.get().classes.AscendGreaterOrEqual(classSize{classKey: classKey{network: id}}, func(c classSize) bool {
+		s.get().classes.AscendGreaterOrEqual(classSize{network: id}, func(c classSize) bool {
 			return c.network == id && yield(Class{s.get(), c})
 		})
 	}

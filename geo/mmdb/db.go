@@ -82,10 +82,8 @@ func Parse(b []byte) (db *DB, err error) {
 	}
 	db = &DB{
 		reader: reader,
-		Info: Info{
-			Type: cmp.Or(reader.Metadata.DatabaseType, "unnamed"), Built: reader.Metadata.BuildTime().UTC(),
-			Size: len(b), SHA256: sha256.Sum256(b),
-		},
+		Type:   cmp.Or(reader.Metadata.DatabaseType, "unnamed"), Built: reader.Metadata.BuildTime().UTC(),
+		Size: len(b), SHA256: sha256.Sum256(b),
 		records: sync.Pool{New: func() any { return new(record) }},
 	}
 	if err := db.holdsPositions(); err != nil {

@@ -133,7 +133,7 @@ func (c *Controller) logHopUsers(ctx context.Context) {
 			}
 		}
 		for part := range slices.Chunk(changes, maxHopUsers) {
-			if _, err := c.log.Propose(ctx, &fsm.SetRecords{Edit: record.Edit{Changes: part}}); err != nil {
+			if _, err := c.log.Propose(ctx, &fsm.SetRecords{Changes: part}); err != nil {
 				c.out.Debug("devices that use next hops are not in the log; their next requests retry that", "error", err)
 				break
 			}

@@ -18,7 +18,7 @@ func TestPresentedCertificate(t *testing.T) {
 	id := vl2.MakeNetworkID(self.Address, 1)
 	in := network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: id, Address: 1, Authorized: true}}
 	for _, command := range []fsm.Command{
-		&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: id}}},
+		&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: id}},
 		fsm.Devices{DeviceChanges: network.DeviceChanges{in}},
 	} {
 		if _, err := l.Propose(t.Context(), command); err != nil {

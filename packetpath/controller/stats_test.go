@@ -8,7 +8,6 @@ import (
 
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
-	"github.com/rootd/rootd/transport/vl2"
 )
 
 func TestStats(t *testing.T) {
@@ -25,7 +24,7 @@ func TestStats(t *testing.T) {
 		asked int64
 		in    bool
 	}{{now - 1000, true}, {now - 1000, false}, {now - onlineFor, true}, {now - 2*forgetAfter, true}} {
-		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
+		q := &packetpath.NetworkRequest{Network: 1, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, v.asked).in.Store(v.in)
 	}
 	if n := c.devices.expire(now); n != 1 || c.devices.tree.Len() != 3 {
@@ -37,7 +36,7 @@ func TestStats(t *testing.T) {
 func TestMostSeenFitIntoAnAnswer(t *testing.T) {
 	c := lone(t, new(time.Duration))
 	for i := range 50_000 {
-		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1}, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
+		q := &packetpath.NetworkRequest{Network: 1, Device: vl1.Identity{Address: vl1.Address(i + 1)}}
 		c.devices.asked(q, 1)
 	}
 	for _, format := range []seenFormat{briefSeen, detailedSeen, flaggedSeen} {
@@ -62,7 +61,7 @@ func TestMembersReportTheOriginOfADevice(t *testing.T) {
 		{home, true, "linux/x86_64", home, "linux/x86_64"},
 		{relay, false, "\x1b[2J", home, "linux/x86_64"},
 	} {
-		q := &packetpath.NetworkRequest{Request: vl2.Request{Network: 1, System: step.system}, Source: step.source, Direct: step.direct}
+		q := &packetpath.NetworkRequest{Network: 1, System: step.system, Source: step.source, Direct: step.direct}
 		q.Device.Address = 7
 		c.devices.asked(q, 1)
 		seen, _ := c.presence.seenHere("0000000000000001 0000000007 0000000007", detailedSeen)

@@ -129,7 +129,7 @@ func (in *inquiry) match(text string) (vl1.Address, error) {
 			return d.Address, nil
 		}
 		if strings.EqualFold(strings.TrimSpace(d.Name), trimmed) || notDigits == nil && d.Address >= first && d.Address <= last {
-			candidates = append(candidates, admin.Device{Address: d.Address, DeviceSettings: admin.DeviceSettings{Name: d.Name}})
+			candidates = append(candidates, admin.Device{Address: d.Address, Name: d.Name})
 		}
 	}
 	return admin.MatchDevice(candidates, text)
@@ -179,7 +179,7 @@ func (in *inquiry) announcerOf(ip netip.Addr) *why.Party {
 }
 
 func (in *inquiry) party(a vl1.Address) *why.Party {
-	p := &why.Party{Device: admin.Device{Address: a}, Unlisted: true}
+	p := &why.Party{Address: a, Unlisted: true}
 	if d, ok := in.state.Networks.Device(in.entry.ID, a); ok {
 		p = &why.Party{Device: in.admin.DescribeDevice(in.entry, reach.At(in.entry.Network, d, in.date()), nil)}
 		p.Lapsed = d.Lapsed || d.Authorized && !d.HasAccess(in.date())

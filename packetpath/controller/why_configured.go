@@ -21,7 +21,7 @@ func (c *Controller) ConfirmsConfiguration(ctx context.Context, id vl2.NetworkID
 	in := &inquiry{Controller: c, ctx: ctx, state: state, entry: n, service: "none"}
 	source, dest := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
 	root := c.self.Address
-	flow := &why.Flow{Traffic: why.Traffic{Protocol: why.ICMP}, Network: id, Root: root, Sender: a, Receiver: root}
+	flow := &why.Flow{Protocol: why.ICMP, Network: id, Root: root, Sender: a, Receiver: root}
 	flow.Source, flow.Dest, flow.Hop = source, dest, dest
 	seen := in.Observe(flow, false).Sender
 	return seen.Seen.Has(why.Configured) && !seen.Behind

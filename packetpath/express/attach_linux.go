@@ -76,7 +76,7 @@ func (s *attachments) attach(c *card) string {
 }
 
 func (s *attachments) try(c *card) *attachment {
-	a := &attachment{Interface: Interface{Name: c.name}}
+	a := &attachment{Name: c.name}
 	modes := []string{native, generic}
 	switch {
 	case c.kind != "" && c.kind != "veth":

@@ -10,7 +10,7 @@ import (
 
 func TestBestGateway(t *testing.T) {
 	in := func(state State, seconds int64) candidate {
-		return candidate{Health: Health{State: state, Since: seconds * 1000}}
+		return candidate{State: state, Since: seconds * 1000}
 	}
 	up := in(Up, 0)
 	at := func(c candidate, km float64) candidate { c.km, c.isPlaced = km, true; return c }

@@ -18,8 +18,8 @@ var testLAN = netip.MustParsePrefix("192.168.7.0/24")
 func firstVerdict(rnd *rand.Rand, answers func(gateway int, at time.Duration) bool) (gateway int, at time.Duration, fails bool) {
 	start := time.Unix(1e9, 0)
 	checks := [2]runningCheck{
-		{check: check{Key{1, 1}, CheckPing, testLAN}, checkPlan: checkPlan{peers: []vl1.Address{2}}},
-		{check: check{Key{1, 2}, CheckPing, testLAN}, checkPlan: checkPlan{peers: []vl1.Address{1}}},
+		{check: check{Key{1, 1}, CheckPing, testLAN}, peers: []vl1.Address{2}},
+		{check: check{Key{1, 2}, CheckPing, testLAN}, peers: []vl1.Address{1}},
 	}
 	var logs [2]answerLog
 	secondBegins := time.Duration(rnd.Int64N(int64(checkEvery)))

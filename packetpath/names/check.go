@@ -112,10 +112,8 @@ func checkSpelling(origin, line string) error {
 
 // lastLabel returns the last label of a name that has several.
 func lastLabel(name string) string {
-	if i := strings.LastIndexByte(name, '.'); i >= 0 {
-		return name[i+1:]
-	}
-	return ""
+	_, label, _ := strings.CutLast(name, ".")
+	return label
 }
 
 // isTopLevel reports whether a label is nearly always the end of a whole name. The full list of top-level domains would not do: it has

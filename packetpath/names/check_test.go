@@ -89,10 +89,10 @@ func TestRecordWarnings(t *testing.T) {
 	} {
 		before := c.names.view.State().Networks
 		records = append(records, step.record)
-		c.apply(&fsm.Network{Change: network.Change{
+		c.apply(&fsm.Network{
 			Set: network.NetworkServices | network.NetworkRecords | network.NetworkDNS,
 			To:  network.Network{ID: home, Services: server, Records: slices.Clone(records), DNSDomain: step.domain},
-		}})
+		})
 		got := NetworkConflicts(before, c.names.view.State().Networks, home)
 		if len(got) != min(len(step.want), 1) || !strings.Contains(strings.Join(got, ""), step.want) {
 			t.Errorf("%s: warnings %q, want %q", step.record, got, step.want)

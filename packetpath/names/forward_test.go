@@ -131,7 +131,7 @@ func TestForwardFails(t *testing.T) {
 	}
 	silent := resolver(t, func(dns.ResponseWriter, *dns.Msg) {})
 	c.names.timeout = time.Hour
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{silent, failing}}}})
+	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{silent, failing}}})
 	if got := text(c.from(c.names.open(home), "example.com.", dns.TypeA, false)); got != "REFUSED" {
 		t.Errorf("one resolver refuses, the other is silent: %s", got)
 	}
@@ -169,7 +169,7 @@ func TestForwardCircle(t *testing.T) {
 		asked.Add(1)
 		_ = w.WriteMsg(c.answer(z, q, "10.1.0.2", false))
 	})
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{circle}}}})
+	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{circle}}})
 	if got := text(c.from(z, "example.com.", dns.TypeA, false)); got != "SERVFAIL" || asked.Load() > minAttempts {
 		t.Errorf("%s after %d questions", got, asked.Load())
 	}

@@ -52,7 +52,7 @@ func TestIndexFollows(t *testing.T) {
 				change = network.DeviceChange{Forget: true, To: network.Device{Network: home, Address: d.Address}}
 			case 1:
 				domain := rapid.SampledFrom([]string{"", "lab"}).Draw(r, "domain")
-				c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkDNS, To: network.Network{ID: home, DNSDomain: domain}}})
+				c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkDNS, To: network.Network{ID: home, DNSDomain: domain}})
 				continue
 			case 2:
 				change.To.Network = other

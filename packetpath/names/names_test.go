@@ -63,7 +63,7 @@ func (c *cluster) lan(n network.Network, names ...string) {
 	if n.Routes == nil {
 		n.Routes = []vl2.Route{{Target: netip.MustParsePrefix("10.1.0.0/16")}, {Target: netip.MustParsePrefix("fd00:1::/64")}}
 	}
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: settings, To: n}})
+	c.apply(&fsm.Network{Op: network.NetworkCreate, Set: settings, To: n})
 	for i, name := range names {
 		c.device(n.ID, vl1.Address(i+1), name, fmt.Sprintf("10.1.0.%d", i+1), fmt.Sprintf("fd00:1::%x", i+1))
 	}
@@ -208,7 +208,7 @@ func TestNameOfDevice(t *testing.T) {
 		t.Errorf("%s, and nobody answers for it", got)
 	}
 	dns := network.Service{Name: "dns", Names: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.53")}}
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkServices, To: network.Network{ID: home, Services: []network.Service{dns}}}})
+	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkServices, To: network.Network{ID: home, Services: []network.Service{dns}}})
 	for a, want := range map[vl1.Address]string{1: "annas-laptop.home.zt", 2: "0000000002.home.zt", 3: ""} {
 		if got := c.names.Name(home, a); got != want {
 			t.Errorf("%s is %q, want %q", a, got, want)
@@ -260,11 +260,11 @@ func TestChanges(t *testing.T) {
 	want("one.home.zt.", "NXDOMAIN")
 	want("0000000002.home.zt.", "NXDOMAIN")
 	c.device(home, 3, "two.lab.example", "10.1.0.3")
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkDNS, To: network.Network{ID: home, DNSDomain: "Lab.Example."}}})
+	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkDNS, To: network.Network{ID: home, DNSDomain: "Lab.Example."}})
 	want("two.home.zt.", "REFUSED")
 	want("two.lab.example.", "A 10.1.0.1")
 	c.device(home, 1, "", "10.1.0.1")
 	want("two.lab.example.", "A 10.1.0.3")
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: home}}})
+	c.apply(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: home}})
 	want("two.lab.example.", "REFUSED")
 }

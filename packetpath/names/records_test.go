@@ -135,7 +135,7 @@ func TestRecords(t *testing.T) {
 			}
 		}
 	}
-	c.apply(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkRecords, To: network.Network{ID: home}}})
+	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkRecords, To: network.Network{ID: home}})
 	if got := text(ask(t, server, "nas.home.zt.", dns.TypeA)); got != "A 10.1.0.2" {
 		t.Errorf("without records, nas is %s", got)
 	}

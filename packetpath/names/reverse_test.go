@@ -29,7 +29,7 @@ func TestReverseNamesOfLANs(t *testing.T) {
 	for _, to := range []string{"192.168.7.0/24", "10.0.0.0/12", "0.0.0.0/0", "128.0.0.0/1"} {
 		routes = append(routes, vl2.Route{Target: netip.MustParsePrefix(to), Via: netip.MustParseAddr("10.1.0.1")})
 	}
-	c.apply(&fsm.Network{Change: network.Change{Set: network.NetworkRoutes, To: network.Network{ID: home, Routes: routes}}})
+	c.apply(&fsm.Network{Set: network.NetworkRoutes, To: network.Network{ID: home, Routes: routes}})
 	z := c.names.open(home)
 	check := func(want map[string]string) {
 		t.Helper()

@@ -23,13 +23,13 @@ func TestPolicyHidesNames(t *testing.T) {
 		},
 		Records: []string{"files CNAME nas", "backup A 10.1.0.2", "camera A 192.168.7.9", "www A 203.0.113.7"},
 	}, "laptop", "nas", "guest")
-	c.apply(&fsm.Network{Change: network.Change{
+	c.apply(&fsm.Network{
 		Op: network.NetworkSet, Set: network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkRules,
 		To: network.Network{
 			ID: home, Policy: "everybody reaches dns\nlaptop reaches nas and 192.168.7.9 on ssh", PolicyLevel: network.ClosedPolicyLevel,
 			Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}}),
 		},
-	}})
+	})
 	z := c.names.open(home)
 	defer c.names.close(z)
 	for _, tc := range []struct {

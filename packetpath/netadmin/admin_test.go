@@ -47,7 +47,7 @@ func TestPoolsFollowRoutes(t *testing.T) {
 		}
 	}
 	f := &FrontEnds{Service: c}
-	n, err = f.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"routes"}, NetworkSettings: admin.NetworkSettings{Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.5.0.0/24")}}}})
+	n, err = f.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"routes"}, Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.5.0.0/24")}}})
 	if err != nil || n.Pools[0].String() != "10.9.0.1-10.9.0.2" {
 		t.Errorf("a front end changed the routes: %v, %v", n, err)
 	}
@@ -61,7 +61,7 @@ func TestAdoptedDevicesWait(t *testing.T) {
 	c := newService(t, l)
 	device := vl1.Identity{Address: 0x1122334455, Key: self.Key}
 	n := admin.Adopted{
-		Change:  admin.Change{ID: vl2.MakeNetworkID(self.Address, 1)},
+		ID:      vl2.MakeNetworkID(self.Address, 1),
 		Devices: []admin.DeviceChange{{Address: device.Address, Identity: device.String(), Waiting: true}},
 	}
 	if err := n.Create(t.Context(), c); err != nil {

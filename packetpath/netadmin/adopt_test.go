@@ -72,7 +72,7 @@ func TestAdoptionAssignsLast(t *testing.T) {
 // TestDryAdoptionChecksTheLevel: before an upgrade is finalized, networks are created one by one, so the dry run must find the refusal.
 func TestDryAdoptionChecksTheLevel(t *testing.T) {
 	c, l := newAdminAPI(t)
-	n := admin.Adopted{Change: admin.Change{ID: vl2.MakeNetworkID(c.self.Address, 1), Set: []string{"assign.ipv4"}}}
+	n := admin.Adopted{ID: vl2.MakeNetworkID(c.self.Address, 1), Set: []string{"assign.ipv4"}}
 	state := *l.Machine.View().State()
 	state.Settings.FeatureLevel = 3
 	for _, want := range []error{nil, fsm.ErrFeature} {

@@ -392,7 +392,7 @@ func (svc *Service) delete(ctx context.Context, decide decider, id vl2.NetworkID
 		if svc.holders != nil {
 			commands, err = svc.holders.EndRights(state, id)
 		}
-		return append(commands, &fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: id}}}), err
+		return append(commands, &fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: id}}), err
 	}, func(r fsm.Response) bool { return errors.Is(r.Err, record.ErrChanged) })
 	if err != nil {
 		return nil, orNotFound(id, r, err)

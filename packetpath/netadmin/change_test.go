@@ -45,7 +45,7 @@ func createHome(t *testing.T, c *Service, public bool) *admin.Network {
 func TestEverySettingRoundTrips(t *testing.T) {
 	c, _ := newAdminAPI(t)
 	allowRanges(t, c)
-	change := &admin.Change{NetworkSettings: admin.NetworkSettings{
+	change := &admin.Change{
 		Name: "home", Public: true, Broadcast: true, MTU: 1400, MulticastLimit: 7,
 		Assign: admin.Assign{IPv4: true, IPv6: true, RFC4193: true, SixPlane: true},
 		Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.1.0.0/24")}},
@@ -65,7 +65,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 		Watches: []admin.TagWatch{{Tag: admin.DeviceTag{ID: 1, Value: 2}, Seconds: 600}},
-	}}
+	}
 	for field, value := range reflect.ValueOf(&change.NetworkSettings).Elem().Fields() {
 		if field.Name == "Policy" {
 			continue // it excludes rules: see TestPolicyInFile

@@ -143,7 +143,7 @@ func misfits(set *network.Set, n *network.Entry, concerns func(*policy.Word) boo
 	if p == nil {
 		return nil
 	}
-	devices := &census{deviceNames: deviceNames{set: set, id: n.ID}, n: n.Network}
+	devices := &census{set: set, id: n.ID, n: n.Network}
 	for m := range p.Mentions {
 		line, w := m.Line, &m.Word
 		if slices.ContainsFunc(all, func(e admin.Effect) bool { return e.Subject == policy.Fold(w.Text) }) || !concerns(w) {

@@ -19,7 +19,7 @@ func TestEffectsOnServices(t *testing.T) {
 	}
 	device := func(set string) []string {
 		t.Helper()
-		d := admin.DeviceChange{Address: 7, Set: []string{set}, DeviceSettings: admin.DeviceSettings{Authorized: true, Bridge: true}}
+		d := admin.DeviceChange{Address: 7, Set: []string{set}, Authorized: true, Bridge: true}
 		all, err := c.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{d}})
 		if err != nil {
 			t.Fatal(err)

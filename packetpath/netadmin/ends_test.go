@@ -61,7 +61,7 @@ func (l *leading) letIn(a vl1.Address, terms *Admission) {
 
 func (l *leading) authorize(a vl1.Address, yes bool, seconds ...uint32) {
 	l.Helper()
-	change := admin.DeviceChange{Address: a, DeviceSettings: admin.DeviceSettings{Authorized: yes}}
+	change := admin.DeviceChange{Address: a, Authorized: yes}
 	if change.Mark(&change.Authorized); len(seconds) > 0 {
 		change.ForSeconds = seconds[0]
 		change.Mark(&change.ForSeconds)

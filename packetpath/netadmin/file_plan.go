@@ -44,7 +44,7 @@ type filePlan struct {
 func (p *filePlan) build(ctx context.Context) (after *fsm.State, err error) {
 	base := p.before
 	_, exists := base.Networks.Network(p.id)
-	create := &fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: p.id}}}
+	create := &fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: p.id}}
 	if !exists {
 		if base, err = p.svc.tryCommands(base, create); err != nil {
 			return nil, err

@@ -117,13 +117,14 @@ func drawSample(t *rapid.T) *sample {
 	}
 	hosts := rapid.Permutation([]int{10, 11, 12, 13}).Draw(t, "hosts") // two samples swap them
 	for i, a := range someOf[vl1.Address](t, "devices", 0x0000000123, 0x1234567890, 0x12345e6789, 0xabcdef0123) {
-		d := admin.DeviceChange{Address: a, Set: everyDeviceSetting(), DeviceSettings: admin.DeviceSettings{
+		d := admin.DeviceChange{
+			Address: a, Set: everyDeviceSetting(),
 			Name: awkwardText(t, "name"), Authorized: flip("authorized"), Bridge: flip("bridge"), NoAutoAssign: flip("no auto"),
 			Addresses: mustRead(t, someOf(t, "addresses", fmt.Sprint("10.1.0.", hosts[i]), fmt.Sprint("fd00::", hosts[i])), admin.ParseIP),
 			Tags:      someOf(t, "tags", tags...), Capabilities: someOf[uint32](t, "capabilities", 7, 8, 99), Extra: drawExtra(t),
 			Note: awkwardText(t, "note"), WatchSeconds: rapid.SampledFrom([]uint32{0, 180, 200, 86400}).Draw(t, "watch"),
 			SharedAddresses: mustRead(t, someOf(t, "shared addresses", "10.1.0.200", "fd00::200"), admin.ParseIP),
-		}}
+		}
 		if flip("identity") {
 			d.Identity = (&vl1.Identity{Address: a, Key: vl1.PublicKey{1, byte(i)}}).String()
 		}

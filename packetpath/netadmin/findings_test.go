@@ -23,8 +23,10 @@ func TestRequestsLeaveLargeNetworksToTheBackground(t *testing.T) {
 	before := l.networks()
 	l.changeOne(t, changesOfOneDevice[0].change)
 	renamed := l.networks()
-	phone := admin.DeviceChange{Address: scattered(7), Set: []string{"name"}}
-	phone.Name = "phone"
+	phone := admin.DeviceChange{
+		Address: scattered(7), Set: []string{"name"},
+		Name: "phone",
+	}
 	if _, err := l.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: small.ID, Devices: []admin.DeviceChange{phone}}); err != nil {
 		t.Fatal(err)
 	}

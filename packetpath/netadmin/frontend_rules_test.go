@@ -59,7 +59,7 @@ func TestDamagedRulesNeverPassMore(t *testing.T) {
 // passingFrames tries common frames inside and outside of the ranges that the rules name.
 func passingFrames(t *testing.T, rules []vl2.Rule) map[string]bool {
 	t.Helper()
-	n, passing := &admin.Network{NetworkSettings: admin.NetworkSettings{Rules: rules}}, map[string]bool{}
+	n, passing := &admin.Network{Rules: rules}, map[string]bool{}
 	for i, subnet := range []string{"10.9.0.", "10.8.0.", "192.0.2.", "fd00::", "fd01::", "2001:db8::"} {
 		device := func(host string, tag int) *admin.Device {
 			d := &admin.Device{IPs: []netip.Prefix{netip.MustParsePrefix(subnet + host + "/24")}}

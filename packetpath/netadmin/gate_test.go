@@ -85,9 +85,9 @@ func TestStoredTextsSurviveFilesAndTables(t *testing.T) {
 	raiseLevel(t, svc)
 	id := applied(t, svc, "name = 'home'", false).ID
 	// The service has no gate of its own, so it stores what an earlier release has stored.
-	change := &admin.Change{ID: id, NetworkSettings: admin.NetworkSettings{Policy: "everybody reaches everybody # \x1b[2K\n"}}
+	change := &admin.Change{ID: id, Policy: "everybody reaches everybody # \x1b[2K\n"}
 	change.Mark(&change.Policy)
-	device := admin.DeviceChange{Address: fileLaptop, DeviceSettings: admin.DeviceSettings{Name: "a\u202eb"}}
+	device := admin.DeviceChange{Address: fileLaptop, Name: "a\u202eb"}
 	device.Mark(&device.Name)
 	if _, err := svc.ChangeNetwork(t.Context(), change); err != nil {
 		t.Fatal(err)

@@ -30,7 +30,7 @@ func findGateway(n *network.Network, devices iter.Seq[*network.Device], text str
 		}
 		hasName := strings.EqualFold(strings.TrimSpace(d.Name), text)
 		if hasName || notDigits == nil && d.Address >= first && d.Address <= last {
-			similar = append(similar, admin.Device{Address: d.Address, DeviceSettings: admin.DeviceSettings{Name: d.Name}})
+			similar = append(similar, admin.Device{Address: d.Address, Name: d.Name})
 		}
 		if hasName && n.HasGateway(d.Address) {
 			gateways = append(gateways, similar[len(similar)-1])
@@ -216,8 +216,8 @@ func WithoutGateways(n *network.Network, devices []vl1.Address, targets []netip.
 }
 
 func setGateways(n *network.Network, routes []network.GatewayRoute) fsm.Command {
-	return &fsm.Network{Change: network.Change{
+	return &fsm.Network{
 		Set: network.NetworkGatewayRoutes | network.NetworkBasis, Basis: n.BasisOf(network.NetworkGatewayRoutes),
 		To: network.Network{ID: n.ID, GatewayRoutes: routes},
-	}}
+	}
 }

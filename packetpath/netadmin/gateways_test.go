@@ -164,7 +164,7 @@ func TestGatewaysInFiles(t *testing.T) {
 		t.Errorf("its own export changes a network: %+v", a.Differences)
 	}
 
-	rename := admin.DeviceChange{Address: 0xaa00000001, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: "this or that"}}
+	rename := admin.DeviceChange{Address: 0xaa00000001, Set: []string{"name"}, Name: "this or that"}
 	if _, err := c.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}); err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,7 @@ func planImport(nets *network.Set, n *network.Network, table *devicetable.Table,
 }
 
 func (p *tableImport) edit(row *devicetable.Row, old *network.Device) (edit, error) {
-	e := edit{row: row, old: old, DeviceChange: network.DeviceChange{To: network.Device{Network: p.network.ID, Address: row.Address}}}
+	e := edit{row: row, old: old, To: network.Device{Network: p.network.ID, Address: row.Address}}
 	if old == nil {
 		e.Set, old = network.DeviceName, &noDevice // a row with nothing but an address adds its device, too
 	}

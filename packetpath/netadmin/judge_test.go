@@ -19,7 +19,7 @@ func TestOnlyFrontEndsGiveANetworkTheNameOfAnother(t *testing.T) {
 	home := createHome(t, c, false)
 	named := func(number uint32, name string) admin.Change {
 		id := vl2.MakeNetworkID(c.self.Address, number)
-		return admin.Change{ID: id, Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: name}}
+		return admin.Change{ID: id, Set: []string{"name"}, Name: name}
 	}
 	if _, err := c.CreateNetwork(t.Context(), new(named(10, "home"))); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("an operator creates a second home: %v", err)
@@ -129,7 +129,7 @@ func TestAPublicNetworkNamesAllThatItLetsIn(t *testing.T) {
 	if _, err := c.ChangeDevices(t.Context(), q); err != nil {
 		t.Fatal(err)
 	}
-	public := &admin.Change{ID: q.Network, Set: []string{"public"}, NetworkSettings: admin.NetworkSettings{Public: true}}
+	public := &admin.Change{ID: q.Network, Set: []string{"public"}, Public: true}
 	told := fmt.Sprint(admin.Warnings(preview(t, c, &admin.Proposal{Change: public}).Effects))
 	for _, d := range q.Devices {
 		wantParts(t, told, d.Address.String())

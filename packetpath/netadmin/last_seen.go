@@ -216,7 +216,7 @@ func (r *recorder) write(ctx context.Context, state *fsm.State, routine, urgent 
 		if len(routine) == 0 {
 			part, urgent = slices.Concat(part, urgent), nil
 		}
-		change := &fsm.Batch{Commands: []fsm.Command{&fsm.SetRecords{Edit: record.Edit{Conditions: unchanged, Changes: part}}}}
+		change := &fsm.Batch{Commands: []fsm.Command{&fsm.SetRecords{Conditions: unchanged, Changes: part}}}
 		attempt, cancel := context.WithTimeout(ctx, recordWithin)
 		_, err := r.log.Change(attempt, "record when devices were last seen", change)
 		cancel()

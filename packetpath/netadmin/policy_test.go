@@ -179,7 +179,7 @@ func TestEffectsOfPolicy(t *testing.T) {
 		"Printer": "has the name Printer, which means device 0000000003",
 		"DNS":     "dns does not mean the device with this name|they now have 0000000001 in place of laptop",
 	} {
-		rename := admin.DeviceChange{Address: 1, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: name}}
+		rename := admin.DeviceChange{Address: 1, Set: []string{"name"}, Name: name}
 		changes := &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{rename}}
 		p, err := c.PreviewChange(t.Context(), &admin.Proposal{Devices: changes})
 		said := fmt.Sprint(err)

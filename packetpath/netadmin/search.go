@@ -118,7 +118,7 @@ func (svc *Service) byDetails(ctx context.Context, n *network.Entry, q *admin.De
 
 // tagNamesOf describes as much of a network as is needed to name its tags.
 func tagNamesOf(n *network.Network) *admin.Network {
-	return &admin.Network{ID: n.ID, NetworkSettings: admin.NetworkSettings{Tags: tagsFromLog(n)}}
+	return &admin.Network{ID: n.ID, Tags: tagsFromLog(n)}
 }
 
 // searchPage returns the devices of a page, and the page without them.

@@ -84,7 +84,7 @@ func (o Observation) Merge(other Observation) Observation {
 }
 
 func (o Observation) sighting() lastseen.Sighting {
-	return lastseen.Sighting{At: o.Asked, Details: lastseen.Details{From: o.From, Version: o.Version, System: o.System}}
+	return lastseen.Sighting{At: o.Asked, From: o.From, Version: o.Version, System: o.System}
 }
 
 // Observations are the last requests of some devices.

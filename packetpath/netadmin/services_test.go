@@ -90,7 +90,7 @@ func TestServices(t *testing.T) {
 		}
 	}
 	for want, lines := range map[string][]string{"": {"nas A 10.7.0.9"}, "zone file": {"nas A"}, "already exists": {"nas A 10.7.0.9", "NAS.lan. 60 IN A 10.7.0.9"}} {
-		_, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"records"}, NetworkSettings: admin.NetworkSettings{Records: lines}})
+		_, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"records"}, Records: lines})
 		if (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("records %q: %v", lines, err)
 		}
@@ -100,7 +100,7 @@ func TestServices(t *testing.T) {
 		"no route":           {Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.9.0.1")}},
 		"neither tcp nor ud": {Name: "web", Forwards: []admin.ServiceForward{{Protocol: "sctp"}}},
 	} {
-		if _, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, NetworkSettings: admin.NetworkSettings{Services: []admin.NetworkService{s}}}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, Services: []admin.NetworkService{s}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
@@ -120,7 +120,7 @@ func TestServiceInBridgedLAN(t *testing.T) {
 		t.Fatal(err)
 	}
 	change := func(set string, services ...admin.NetworkService) (*admin.Network, error) {
-		q := &admin.Change{ID: n.ID, Set: strings.Fields(set), NetworkSettings: admin.NetworkSettings{Services: services}}
+		q := &admin.Change{ID: n.ID, Set: strings.Fields(set), Services: services}
 		return c.ChangeNetwork(t.Context(), q)
 	}
 	dns, web := service(t, "dns"), service(t, "web", "192.0.2.5:443")
@@ -153,12 +153,12 @@ func TestServiceTakesAnotherAddress(t *testing.T) {
 		}
 		l.Proceed <- struct{}{}
 		<-l.Entered
-		_, _ = l.Propose(t.Context(), &fsm.Network{Change: network.Change{Set: network.NetworkName, To: network.Network{ID: n.ID, Name: "office"}}})
+		_, _ = l.Propose(t.Context(), &fsm.Network{Set: network.NetworkName, To: network.Network{ID: n.ID, Name: "office"}})
 		l.Proceed <- struct{}{}
 		<-l.Entered
 		l.Proceed <- struct{}{}
 	}()
-	n, err = c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, NetworkSettings: admin.NetworkSettings{Services: []admin.NetworkService{service(t, "dns")}}})
+	n, err = c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, Services: []admin.NetworkService{service(t, "dns")}})
 	if err != nil || !slices.Equal(n.DNS.Servers, n.Services[0].Addresses) || n.DNS.Domain != "office.zt" || n.DNS.Servers[0].String() != "10.1.0.3" {
 		t.Errorf("%v, %+v", err, n)
 	}
@@ -175,12 +175,12 @@ func TestDeviceHasDNSName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	device := admin.DeviceChange{Address: 5, Set: []string{"name", "authorized"}, DeviceSettings: admin.DeviceSettings{Name: "Ann's Laptop", Authorized: true}}
+	device := admin.DeviceChange{Address: 5, Set: []string{"name", "authorized"}, Name: "Ann's Laptop", Authorized: true}
 	for _, s := range []struct {
 		services []admin.NetworkService
 		want     string
 	}{{nil, ""}, {[]admin.NetworkService{service(t, "dns")}, "anns-laptop.home.zt"}, {nil, ""}} {
-		if _, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, NetworkSettings: admin.NetworkSettings{Services: s.services}}); err != nil {
+		if _, err := c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, Services: s.services}); err != nil {
 			t.Fatal(err)
 		}
 		all, err := c.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{device}})
@@ -237,13 +237,13 @@ func TestServiceOfRemovedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := network.Service{Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.9")}, Forwards: []network.Forward{{Protocol: network.TCP, Port: 80, Member: 9, To: "192.0.2.5:80"}}}
-	if _, err := l.Propose(t.Context(), &fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: n.ID, Services: []network.Service{old}}}}); err != nil {
+	if _, err := l.Propose(t.Context(), &fsm.Network{Set: network.NetworkServices, To: network.Network{ID: n.ID, Services: []network.Service{old}}}); err != nil {
 		t.Fatal(err)
 	}
 	if n, err = c.ShowNetwork(t.Context(), n.ID); err != nil {
 		t.Fatal(err)
 	}
-	n, err = c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, NetworkSettings: admin.NetworkSettings{Services: append(n.Services, service(t, "dns"))}})
+	n, err = c.ChangeNetwork(t.Context(), &admin.Change{ID: n.ID, Set: []string{"services"}, Services: append(n.Services, service(t, "dns"))})
 	if err != nil || shown(n) != "dns [10.1.0.1] []; web [10.1.0.9] [192.0.2.5:80/tcp@9]; DNS home.zt [10.1.0.1]" {
 		t.Errorf("%v: %+v", err, n)
 	}

@@ -76,7 +76,7 @@ func newCluster(t testing.TB, members int, change func(*network.Network), option
 		change(&n)
 	}
 	const set = network.NetworkName | network.NetworkRoutes | network.NetworkRules | network.NetworkServices | network.NetworkAssign | network.NetworkTags | network.NetworkCapabilities
-	l.Apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: set, To: n}})
+	l.Apply(&fsm.Network{Op: network.NetworkCreate, Set: set, To: n})
 	for _, m := range l.members {
 		l.start(m, options)
 	}

@@ -187,7 +187,7 @@ func TestNothingStays(t *testing.T) {
 		return strings.Contains(string(all[:runtime.Stack(all, true)]), what)
 	}
 	set := func(s ...network.Service) {
-		l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: s}}})
+		l.Apply(&fsm.Network{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: s}})
 	}
 	if running("services.(*node)") {
 		t.Error("an IP stack runs that no device uses")
@@ -232,7 +232,7 @@ func TestChangedAddress(t *testing.T) {
 		} else {
 			next.Services = next.Services[1:]
 		}
-		l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: next}})
+		l.Apply(&fsm.Network{Set: network.NetworkServices, To: next})
 		all.Services = next.Services
 		_ = c.SetReadDeadline(time.Now().Add(patience))
 		if _, err := c.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "reset") {
@@ -272,7 +272,7 @@ func TestRenamed(t *testing.T) {
 	defer c.Close()
 	exchange(t, c, 100)
 	s := network.Service{Name: "names", Addresses: []netip.Addr{serviceIP}, Names: true}
-	l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: []network.Service{s}}}})
+	l.Apply(&fsm.Network{Set: network.NetworkServices, To: network.Network{ID: l.id, Services: []network.Service{s}}})
 	l.until("the server starts again", func() bool { return started.Load() == 2 })
 }
 
@@ -462,7 +462,7 @@ func TestNewTagsReachSilentDevices(t *testing.T) {
 	l := newLab(t, func(n *network.Network) { n.Tags = []network.Tag{{ID: 7, HasDefault: true}} }, nil)
 	m := l.machine(1, nil)
 	tags := network.Network{ID: l.id, ServiceTags: []vl2.Tag{{ID: 7, Value: 1}}}
-	l.Apply(&fsm.Network{Change: network.Change{Set: network.NetworkServiceTags, To: tags}})
+	l.Apply(&fsm.Network{Set: network.NetworkServiceTags, To: tags})
 	shown, ok := vl2.DecodeMembership(m.expect(vl1.VerbNetworkCredentials).Payload())
 	if !ok || shown.Issued != 2 { // the issuer of tests takes the revision as the time
 		t.Errorf("the device gets the credentials of revision %d, want 2", shown.Issued)

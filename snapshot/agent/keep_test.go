@@ -64,7 +64,7 @@ type history struct {
 
 func (h *history) add(at time.Time) {
 	h.index += 3
-	b := Backup{File: File{Name: fmt.Sprint(at.Unix(), "-", h.index)}, Taken: at, Index: h.index}
+	b := Backup{Name: fmt.Sprint(at.Unix(), "-", h.index), Taken: at, Index: h.index}
 	h.all = append(h.all, b)
 	sortBackups(h.all)
 	keep := h.keep.choose(h.all, b.Name)

@@ -69,7 +69,7 @@ func newCluster(t testing.TB, peers int) *cluster {
 	c.do(&fsm.Set{Key: "peer_expiry", Value: "48h"})
 	c.do(&fsm.Set{Key: "feature_level", Value: strconv.Itoa(build.FeatureLevel)})
 	lan := vl2.MakeNetworkID(id.Address, 1)
-	c.do(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: network.NetworkName, To: network.Network{ID: lan, Name: "lan"}}})
+	c.do(&fsm.Network{Op: network.NetworkCreate, Set: network.NetworkName, To: network.Network{ID: lan, Name: "lan"}})
 	devices := make(network.DeviceChanges, network.MaxDeviceChanges)
 	for i := range devices {
 		devices[i] = network.DeviceChange{Set: network.DeviceAuthorized, To: network.Device{Network: lan, Address: vl1.Address(i + 1), Authorized: true}}

@@ -389,7 +389,7 @@ func TestDecide(t *testing.T) {
 		},
 		"unattended: devices would come back": {
 			Evidence: restore.Evidence{Way: empty, Intent: restore.Intent{Unattended: true, Moment: true}, Source: old, Copies: copies{
-				base.fork().change("delete", &fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: lan}}}).copyAt("store"),
+				base.fork().change("delete", &fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: lan}}).copyAt("store"),
 			}},
 			refusal: restore.ErrNeedsOperator, says: "back in network lan",
 		},
@@ -426,13 +426,13 @@ func TestPlanNamesWhatAnOlderPolicyAllows(t *testing.T) {
 		to := network.Network{ID: vl2.MakeNetworkID(c.dir.Identity.Address, 1), Policy: text, PolicyLevel: network.ClosedPolicyLevel}
 		to.Rules = vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})
 		const fields = network.NetworkPolicy | network.NetworkPolicyLevel | network.NetworkRules
-		c.change("policy", &fsm.Network{Change: network.Change{Set: fields, To: to}})
+		c.change("policy", &fsm.Network{Set: fields, To: to})
 	}
 	setPolicy("0000000001 reaches 0000000002 on tcp/22, tcp/80\n")
 	old := c.fork().copyAt("old")
 	setPolicy("0000000001 reaches 0000000002 on tcp/80\n")
 	later := []restore.Copy{c.copyAt("store")}
-	p := restore.Decide(&restore.Evidence{Way: restore.OnEmptyMachine, Intent: restore.Intent{Moment: true}, Source: old, Copies: later})
+	p := restore.Decide(&restore.Evidence{Way: restore.OnEmptyMachine, Moment: true, Source: old, Copies: later})
 	if diff := cmp.Diff([]string{"in network lan: 0000000001 can now reach 0000000002 on tcp/22"}, p.ComesBack); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}

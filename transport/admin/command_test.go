@@ -34,7 +34,7 @@ func newNamingMember() *namingMember {
 }
 
 func (*namingMember) Networks(context.Context) ([]Network, error) {
-	return []Network{{ID: 0xdb00000000100000, NetworkSettings: NetworkSettings{Name: "home"}}}, nil
+	return []Network{{ID: 0xdb00000000100000, Name: "home"}}, nil
 }
 
 func (m *namingMember) DeviceNames(context.Context, vl2.NetworkID) ([]DeviceName, error) {
@@ -59,7 +59,7 @@ func (m *namingMember) ChangeDevices(ctx context.Context, q *DeviceChanges) ([]D
 	default:
 		d.Name, d.Revision, m.expected = change.Name, d.Revision+1, attempt.Expected
 	}
-	return []Device{{Address: d.Address, DeviceSettings: DeviceSettings{Name: d.Name}}}, nil
+	return []Device{{Address: d.Address, Name: d.Name}}, nil
 }
 
 func (m *namingMember) Confirm(ctx context.Context, _ string) error {
@@ -98,7 +98,7 @@ func clientOf(m *namingMember) *Client {
 }
 
 func rename(ctx context.Context, c *Client, device, name string) (*CommandResult, error) {
-	q := &DevicesCommand{Names: []string{device}, DeviceSettings: DeviceSettings{Name: name}}
+	q := &DevicesCommand{Names: []string{device}, Name: name}
 	q.Mark(&q.Name)
 	return c.RunNetworkCommand(ctx, &NetworkCommand{Network: "home", Devices: q})
 }

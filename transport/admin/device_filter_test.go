@@ -12,27 +12,27 @@ import (
 )
 
 func inventory() (*admin.Network, []admin.Device) {
-	n := &admin.Network{NetworkSettings: admin.NetworkSettings{Tags: []admin.NetworkTag{
+	n := &admin.Network{Tags: []admin.NetworkTag{
 		{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "server", Value: 1}, {Name: "guest", Value: 2}}},
 		{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}, {Name: "scan", Value: 2, Flag: true}}},
-	}}}
+	}}
 	seen := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	return n, []admin.Device{
 		{
 			Address: 1, Online: true, Seen: seen, System: "linux/x86_64", Version: "1.14.2", Gateway: true, WatchedSeconds: 600,
-			PublicIP:       netip.MustParseAddr("203.0.113.7"),
-			DeviceSettings: admin.DeviceSettings{Name: "nas", Authorized: true, Note: "In the basement", Tags: []admin.DeviceTag{{ID: 1, Value: 1}}},
+			PublicIP: netip.MustParseAddr("203.0.113.7"),
+			Name:     "nas", Authorized: true, Note: "In the basement", Tags: []admin.DeviceTag{{ID: 1, Value: 1}},
 		},
 		{
 			Address: 2, Seen: seen.AddDate(0, 0, -100), OfflineSeconds: 100 * 86400, System: "macos/arm64", Version: "1.8.10",
-			Owner:          "ann@example.net (ann)",
-			DeviceSettings: admin.DeviceSettings{Name: "Laptop", Authorized: true, Tags: []admin.DeviceTag{{ID: 2, Value: 3}}},
+			Owner: "ann@example.net (ann)",
+			Name:  "Laptop", Authorized: true, Tags: []admin.DeviceTag{{ID: 2, Value: 3}},
 		},
 		{ // long ago, but the cluster was off for most of that time
 			Address: 3, Seen: seen.AddDate(0, 0, -200), OfflineSeconds: 86400, Version: "1.1.14", Owner: "ben",
-			DeviceSettings: admin.DeviceSettings{Name: "phone"},
+			Name: "phone",
 		},
-		{Address: 4, DeviceSettings: admin.DeviceSettings{Name: "spare", Authorized: true}},
+		{Address: 4, Name: "spare", Authorized: true},
 	}
 }
 

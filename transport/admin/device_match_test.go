@@ -14,7 +14,7 @@ func TestMatchDevice(t *testing.T) {
 	for a, name := range map[vl1.Address]string{
 		0xdb00000001: "", 0xaa00000002: "DB", 0xaa00000003: "2024000117", 0xaa00000004: "nas", 0xaa00000005: "NAS", 0xaa00000006: "aa00000005",
 	} {
-		known = append(known, admin.Device{Address: a, DeviceSettings: admin.DeviceSettings{Name: name}})
+		known = append(known, admin.Device{Address: a, Name: name})
 	}
 	for text, want := range map[string]string{
 		"db": "aa00000002 <nil>", "DB0": "db00000001 <nil>", "2024000117": "aa00000003 <nil>", "nas": "aa00000004 <nil>",

@@ -278,11 +278,11 @@ func (earlierRelease) ShowNetwork(_ context.Context, id vl2.NetworkID) (*Network
 		return &Network{}, nil
 	}
 	tags := []NetworkTag{{Name: strings.Repeat("x", 5000)}}
-	return &Network{NetworkSettings: NetworkSettings{Name: "a\u202eb", Policy: storedPolicy, Tags: tags}}, nil
+	return &Network{Name: "a\u202eb", Policy: storedPolicy, Tags: tags}, nil
 }
 
 func (earlierRelease) Devices(_ context.Context, _ vl2.NetworkID, _ string, yield func(*Device) error) error {
-	return yield(&Device{DeviceSettings: DeviceSettings{Name: "c\u202ed"}})
+	return yield(&Device{Name: "c\u202ed"})
 }
 
 func (earlierRelease) ChangeNetwork(context.Context, *Change) (*Network, error) {
@@ -295,9 +295,9 @@ func (earlierRelease) ChangeDevices(context.Context, *DeviceChanges) ([]Device, 
 
 func TestStoredTextsStayEditable(t *testing.T) {
 	stored, _ := earlierRelease{}.ShowNetwork(t.Context(), 1)
-	policy := func(text string) *Change { return &Change{ID: 1, NetworkSettings: NetworkSettings{Policy: text}} }
+	policy := func(text string) *Change { return &Change{ID: 1, Policy: text} }
 	device := func(name string) *DeviceChanges {
-		return &DeviceChanges{Network: 1, Devices: []DeviceChange{{Address: 1, DeviceSettings: DeviceSettings{Name: name}}}}
+		return &DeviceChanges{Network: 1, Devices: []DeviceChange{{Address: 1, Name: name}}}
 	}
 	server := NewServer(earlierRelease{}, slog.New(slog.DiscardHandler))
 	for name, c := range map[string]struct {

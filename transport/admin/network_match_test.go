@@ -14,7 +14,7 @@ func TestMatchNetwork(t *testing.T) {
 		0xdb00000000100000: "office", 0xdb00000000200000: "Office", 0xdb00000000300000: "db000000001",
 		0xdb00000000400000: "db", 0xdb00000000500000: "Home",
 	} {
-		all = append(all, admin.Network{ID: id, NetworkSettings: admin.NetworkSettings{Name: name}})
+		all = append(all, admin.Network{ID: id, Name: name})
 	}
 	for text, want := range map[string]string{
 		"home":             "chose db00000000500000",

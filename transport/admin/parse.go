@@ -129,7 +129,7 @@ func CheckDomain(text string) error {
 
 // NewNetwork returns the change that creates a network with addresses from a subnet. "" chooses a free subnet; "none" assigns no addresses.
 func NewNetwork(name, subnet string, public bool, all []Network) (*Change, error) {
-	c := &Change{NetworkSettings: NetworkSettings{Name: name, Public: public}}
+	c := &Change{Name: name, Public: public}
 	c.Mark(&c.Name, &c.Public)
 	for i := range all {
 		if all[i].Name == name {

@@ -52,11 +52,11 @@ func TestSearchByOwner(t *testing.T) {
 }
 
 func TestFindTags(t *testing.T) {
-	n := &admin.Network{NetworkSettings: admin.NetworkSettings{Tags: []admin.NetworkTag{
+	n := &admin.Network{Tags: []admin.NetworkTag{
 		{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}, {Name: "guest", Value: 2}, {Name: "lab", Value: 3}}},
 		{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}, {Name: "scan", Value: 2, Flag: true}}},
 		{ID: 3, Name: "site", Values: []admin.TagValue{{Name: "lab", Value: 1}}},
-	}}}
+	}}
 	for text, want := range map[string]string{
 		"Staff": "[{1 1}]", "staff print scan": "[{1 1} {2 3}]", "role=guest scan": "[{1 2} {2 2}]", "may=print,scan": "[{2 3}]",
 		"staff guest": "is not a flag", "role=staff,guest": "is not a flag", "lab": "several tags", "stuff": "did you mean staff",

@@ -36,7 +36,7 @@ func (n *Network) ParseRulesOrPolicy(b []byte) (*Change, error) {
 	if err != nil {
 		return nil, err
 	}
-	c = &Change{ID: n.ID, NetworkSettings: NetworkSettings{Policy: next.Policy}}
+	c = &Change{ID: n.ID, Policy: next.Policy}
 	c.Mark(&c.Policy)
 	if relation, _ := acl.CompareLevel5(next.Policy); relation != policy.Same { // the error only says where they differ
 		c.PolicyLevel = policy.Level
@@ -60,7 +60,7 @@ func (n *Network) withTags(declarations *policy.Document) (*Change, error) {
 		}
 	}
 	slices.SortFunc(tags, func(a, b rules.Tag) int { return cmp.Compare(a.ID, b.ID) })
-	c := &Change{ID: n.ID, NetworkSettings: NetworkSettings{Rules: n.Rules, Capabilities: n.Capabilities, Tags: describeTags(tags)}}
+	c := &Change{ID: n.ID, Rules: n.Rules, Capabilities: n.Capabilities, Tags: describeTags(tags)}
 	c.Mark(&c.Tags, &c.RulesSource)
 	if n.RulesSource == "" {
 		return c, nil
@@ -190,7 +190,7 @@ func (n *Network) RoutedDevice(text string) (_ *Device, ok bool) {
 	if err != nil || !w.Routed() {
 		return nil, false
 	}
-	d := &Device{DeviceSettings: DeviceSettings{Name: text, Authorized: true}, Routed: true}
+	d := &Device{Name: text, Authorized: true, Routed: true}
 	for _, r := range acl.Hosts(&w).Ranges() {
 		ip := r.From()
 		if r.Contains(ip.Next()) {

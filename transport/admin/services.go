@@ -47,7 +47,7 @@ func (n *Network) ServiceDevice(name string, root vl1.Address) (*Device, bool) {
 	if !ok {
 		return nil, false
 	}
-	d := &Device{Address: root, DeviceSettings: DeviceSettings{Name: name, Authorized: true, Tags: n.ServiceTags}}
+	d := &Device{Address: root, Name: name, Authorized: true, Tags: n.ServiceTags}
 	for _, ip := range s.Addresses {
 		d.IPs = append(d.IPs, netip.PrefixFrom(ip, ip.BitLen()))
 	}
@@ -195,15 +195,14 @@ func parseTarget(text string) (to string, port uint16, err error) {
 	if _, err := parsePort(text); err == nil {
 		return fail("the address is missing: write 127.0.0.1:%s for a program on every server", text)
 	}
-	i := strings.LastIndexByte(text, ':')
-	if i < 0 && isHost(text) {
+	host, portText, hasPort := strings.CutLast(text, ":")
+	if !hasPort && isHost(text) {
 		return fail("the port is missing, as in %s:443", text)
 	}
-	if i < 0 {
+	if !hasPort {
 		return fail("%q is not an address with a port, such as 10.0.0.5:443", text)
 	}
-	host := text[:i]
-	if port, err = parsePort(text[i+1:]); err != nil {
+	if port, err = parsePort(portText); err != nil {
 		return "", 0, err
 	}
 	if host == "" || host == "*" {

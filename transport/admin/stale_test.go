@@ -64,7 +64,7 @@ func (p pipes) dial(context.Context) (net.Conn, error) {
 // withCutOff runs f in virtual time, with a server for a member that is cut off.
 func withCutOff(t *testing.T, f func(t *testing.T, m *cutOff, c *admin.Client, l pipes)) {
 	synctest.Test(t, func(t *testing.T) {
-		m, l := &cutOff{member: member{peers: 1}}, make(pipes)
+		m, l := &cutOff{peers: 1}, make(pipes)
 		ctx, cancel := context.WithCancel(t.Context())
 		var serving sync.WaitGroup
 		serving.Go(func() { _ = admin.NewServer(m, slog.New(slog.DiscardHandler)).Run(ctx, l) })

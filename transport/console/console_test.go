@@ -40,10 +40,11 @@ func (m *member) Record(context.Context, string, string) {}
 const home = vl2.NetworkID(0x8056c2e21c000001)
 
 func (m *member) network() admin.Network {
-	return admin.Network{ID: home, Devices: 2, Authorized: 1, Waiting: 1, NetworkSettings: admin.NetworkSettings{
+	return admin.Network{
+		ID: home, Devices: 2, Authorized: 1, Waiting: 1,
 		Name: m.name, RulesSource: "# " + m.name + "\naccept;", DNS: admin.DNS{Domain: m.name}, Tags: []admin.NetworkTag{{ID: 1, Name: m.name}}, Records: []string{m.name},
 		Services: []admin.NetworkService{{Name: "web", Addresses: []netip.Addr{netip.MustParseAddr("10.20.0.1")}, Forwards: []admin.ServiceForward{{Protocol: "tcp", Port: 443, To: m.name, Member: m.name}}}},
-	}}
+	}
 }
 
 func (m *member) ChangeNetwork(_ context.Context, c *admin.Change) (*admin.Network, error) {
@@ -56,7 +57,7 @@ func (m *member) device(waiting bool) admin.Device {
 	if waiting {
 		a++
 	}
-	return admin.Device{Address: a, Waiting: waiting, Version: m.name, Member: m.name, DeviceSettings: admin.DeviceSettings{Name: m.name, Authorized: !waiting, Tags: []admin.DeviceTag{{ID: 1, Value: 2}}}}
+	return admin.Device{Address: a, Waiting: waiting, Version: m.name, Member: m.name, Name: m.name, Authorized: !waiting, Tags: []admin.DeviceTag{{ID: 1, Value: 2}}}
 }
 
 func (m *member) Status(context.Context) (*admin.Status, error) {
@@ -84,7 +85,7 @@ func (m *member) Adoption(context.Context) (*admin.Adoption, error) {
 }
 
 func (m *member) Planet(context.Context) (*admin.Planet, error) {
-	return &admin.Planet{PlanetSummary: admin.PlanetSummary{WorldID: m.name}, Raw: []byte("world")}, nil
+	return &admin.Planet{WorldID: m.name, Raw: []byte("world")}, nil
 }
 
 func (m *member) Networks(context.Context) ([]admin.Network, error) {

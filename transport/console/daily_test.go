@@ -70,7 +70,7 @@ func (m *member) RevokeChildren(_ context.Context, q *admin.CredentialName) ([]a
 }
 
 func (m *member) APITokens(context.Context) ([]admin.APIToken, error) {
-	return []admin.APIToken{{Name: "ann", Rights: admin.Rights{Networks: []vl2.NetworkID{home}}}, {Name: m.name}}, nil
+	return []admin.APIToken{{Name: "ann", Networks: []vl2.NetworkID{home}}, {Name: m.name}}, nil
 }
 
 func (m *member) RevokeAPIToken(_ context.Context, name string) (*admin.APIToken, error) {

@@ -74,7 +74,7 @@ func showDevice(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &deviceData{networkData: networkData{Network: n}, Device: device, Relayed: relayedText(q.relayed(), device)}
+	d := &deviceData{Network: n, Device: device, Relayed: relayedText(q.relayed(), device)}
 	if q.session.rights.Limited() {
 		return d, nil
 	}

@@ -19,7 +19,7 @@ type blockingMember struct {
 }
 
 func (*blockingMember) Devices(_ context.Context, _ vl2.NetworkID, _ string, yield func(*admin.Device) error) error {
-	if err := yield(&admin.Device{Address: 0xaa00000001, DeviceSettings: admin.DeviceSettings{Authorized: true}}); err != nil {
+	if err := yield(&admin.Device{Address: 0xaa00000001, Authorized: true}); err != nil {
 		return err
 	}
 	return yield(&admin.Device{Address: 0xbb00000002})
@@ -34,7 +34,7 @@ func (m *blockingMember) ChangeDevices(_ context.Context, c *admin.DeviceChanges
 
 func TestForgetLeavesOutBlockedDevices(t *testing.T) {
 	const authorized, blocked, leftOut = "aa00000001", "bb00000002", "left out 1 blocked device"
-	m := &blockingMember{member: member{name: "home"}}
+	m := &blockingMember{name: "home"}
 	web, logins := serve(t, m)
 	client := browser(t, web, logins, admin.ConsoleEverything)
 	for _, c := range []struct {

@@ -29,7 +29,7 @@ func deviceImport() *page {
 		manual: "device-tables.md",
 		show: func(q *request) (any, error) {
 			n, err := q.network()
-			return &importData{networkData: networkData{Network: n, Part: "import"}}, err
+			return &importData{Network: n, Part: "import"}, err
 		},
 		do: map[string]action{"check": {networks, importTable(true)}, "import": {networks, importTable(false)}},
 	}
@@ -45,7 +45,7 @@ func importTable(dryRun bool) func(*request) (string, error) {
 		if err != nil {
 			return "", badInput(err)
 		}
-		d := &importData{networkData: networkData{Network: n, Part: "import"}, Readmit: q.PostForm.Has("readmit")}
+		d := &importData{Network: n, Part: "import", Readmit: q.PostForm.Has("readmit")}
 		sent := &admin.DeviceImport{Network: n.ID, DryRun: dryRun, Readmit: d.Readmit, File: table}
 		if d.Result, err = importer.ImportDevices(q.recordedAs(""), sent); err != nil { // it words the record
 			return "", err

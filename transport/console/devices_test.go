@@ -26,7 +26,7 @@ type inventory struct {
 
 func (m *inventory) ShowNetwork(_ context.Context, id vl2.NetworkID) (*admin.Network, error) {
 	tags := []admin.NetworkTag{{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: uint32(id & 0xff)}}}}
-	return &admin.Network{ID: id, NetworkSettings: admin.NetworkSettings{Tags: tags}}, nil
+	return &admin.Network{ID: id, Tags: tags}, nil
 }
 
 func (m *inventory) SearchDevices(ctx context.Context, q *admin.DeviceSearch) (*admin.DevicePage, error) {
@@ -109,7 +109,7 @@ func TestPolicyDraft(t *testing.T) {
 			t.Errorf("the draft is not a policy: %v\n%s", err, policyDraft(n))
 		}
 	}
-	if draft := policyDraft(&admin.Network{NetworkSettings: admin.NetworkSettings{Rules: vl2.AcceptAll()}}); draft != "" {
+	if draft := policyDraft(&admin.Network{Rules: vl2.AcceptAll()}); draft != "" {
 		t.Errorf("rules that a front end has set are hidden by\n%s", draft)
 	}
 }

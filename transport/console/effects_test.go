@@ -45,7 +45,7 @@ var (
 
 // TestChangeWaitsForConfirmation: the page shows the warning first, and its button makes the change as it was sent.
 func TestChangeWaitsForConfirmation(t *testing.T) {
-	m := &warningMember{member: member{name: "home"}, effect: admin.Effect{Text: "device <b> loses its address"}}
+	m := &warningMember{name: "home", effect: admin.Effect{Text: "device <b> loses its address"}}
 	web, logins := serve(t, m)
 	c := browser(t, web, logins, admin.ConsoleEverything)
 	network, warning := web.URL+"/networks/"+home.String(), html.EscapeString(m.effect.Text)

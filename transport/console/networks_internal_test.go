@@ -10,7 +10,7 @@ import (
 
 // TestFormSetsWindowAndRelays: the form sets them only if they differ, because older members refuse them.
 func TestFormSetsWindowAndRelays(t *testing.T) {
-	n := &admin.Network{NetworkSettings: admin.NetworkSettings{CertificateWindowSeconds: 3600}}
+	n := &admin.Network{CertificateWindowSeconds: 3600}
 	for form, want := range map[string]string{
 		"":                            "[] 0 [] false",
 		"window=1h&relays=":           "[] 0 [] false",

@@ -119,7 +119,7 @@ func showHistory(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &historyData{networkData: networkData{Network: n, Part: "rules"}}
+	d := &historyData{Network: n, Part: "rules"}
 	found, err := admin.FindChanges(q.Context(), q.Source, &admin.ChangeQuery{What: n.ID.String(), Limit: mostRecords})
 	for _, r := range found {
 		if change := r.Details.RulesOf(n.ID); change != nil && len(d.Versions) < mostVersions {

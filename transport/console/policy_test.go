@@ -45,7 +45,7 @@ func TestOnlyASurpriseIsAWarning(t *testing.T) {
 	for _, warning := range []string{"", "these are cut off"} {
 		gain := &admin.ReachChange{Gain: true, Summary: "guests (3 devices) can now reach nas", Warning: warning}
 		gain.From = admin.ReachSide{Devices: 3, Names: []string{"visitor1", "visitor2"}}
-		m := &warningMember{member: member{name: "home"}, effect: admin.Effect{Text: "a long list", Reach: gain}}
+		m := &warningMember{name: "home", effect: admin.Effect{Text: "a long list", Reach: gain}}
 		web, logins := serve(t, m)
 		c, page := browser(t, web, logins, admin.ConsoleNetworks), web.URL+"/networks/"+home.String()+"/rules"
 		form := url.Values{"do": {"save"}, "rules": {"guests reach nas"}}
@@ -75,7 +75,7 @@ func (*editedMember) Changes(context.Context) ([]admin.ChangeRecord, error) {
 }
 
 func TestGoingBackIsAlwaysPreviewed(t *testing.T) {
-	m := &editedMember{warningMember{member: member{name: "home"}, effect: admin.Effect{Text: "good to know", Minor: true}}}
+	m := &editedMember{warningMember{name: "home", effect: admin.Effect{Text: "good to know", Minor: true}}}
 	web, logins := serve(t, m)
 	c, network := browser(t, web, logins, admin.ConsoleNetworks), web.URL+"/networks/"+home.String()
 	_, body := ask(t, c, http.MethodGet, network+"/history", nil)

@@ -46,7 +46,7 @@ func showRoutes(q *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &routesData{networkData: networkData{Network: n, Part: "routes"}, Through: gatewayRows(n)}
+	d := &routesData{Network: n, Part: "routes", Through: gatewayRows(n)}
 	gateways := map[netip.Addr]*admin.Device{{}: nil}
 	for _, r := range n.Routes {
 		if _, known := gateways[r.Via]; !known {

@@ -26,7 +26,7 @@ func (c *cutOff) Staleness(context.Context) *admin.Stale {
 
 func TestStalePagesHaveABanner(t *testing.T) {
 	const banner = "may be up to 25s old"
-	m := &cutOff{member: member{name: "home"}}
+	m := &cutOff{name: "home"}
 	web, logins := serve(t, m)
 	c := browser(t, web, logins, "look")
 	paths := []string{"/devices/not-an-address"}

@@ -10,11 +10,11 @@ import (
 
 // TestTagFormKeepsTags sends each form back unchanged.
 func TestTagFormKeepsTags(t *testing.T) {
-	n := admin.Network{NetworkSettings: admin.NetworkSettings{Tags: []admin.NetworkTag{
+	n := admin.Network{Tags: []admin.NetworkTag{
 		{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}, {Name: "guest", Value: 2}}},
 		{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}, {Name: "scan", Value: 2, Flag: true}}},
 		{ID: 3, Name: "floor"},
-	}}}
+	}}
 	for _, held := range [][]admin.DeviceTag{
 		nil,
 		{{ID: 1, Value: 2}, {ID: 2, Value: 3}},
@@ -53,7 +53,7 @@ func TestSelectionPicksTagsIfAListHasThemAll(t *testing.T) {
 		{[]admin.NetworkTag{{ID: 3, Name: "floor"}, role}, []string{"role=staff"}, true},
 	} {
 		var rows deviceRows
-		rows.offerTags(admin.Network{NetworkSettings: admin.NetworkSettings{Tags: c.tags}})
+		rows.offerTags(admin.Network{Tags: c.tags})
 		if !slices.Equal(rows.Tags, c.offered) || rows.TypesTags != c.typed {
 			t.Errorf("%+v: offers %v; typed: %t", c, rows.Tags, rows.TypesTags)
 		}

@@ -34,7 +34,7 @@ func showWhy(q *request) (any, error) {
 		return nil, err
 	}
 	form := q.URL.Query()
-	d := &whyData{networkData: networkData{Network: n, Part: "why"}}
+	d := &whyData{Network: n, Part: "why"}
 	d.Query = admin.WhyQuery{Network: n.ID, From: form.Get("from"), To: form.Get("to"), Protocol: form.Get("protocol")}
 	if d.Query.From != "" && d.Query.To != "" {
 		d.Diagnosis, err = source.Why(q.Context(), &d.Query)

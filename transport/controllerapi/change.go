@@ -246,7 +246,7 @@ func (s *Server) setMember(ctx context.Context, r *http.Request, body map[string
 
 func blankDevice(a vl1.Address) *Device {
 	settings := admin.DeviceSettings{Addresses: []netip.Addr{}, Capabilities: []uint32{}}
-	return &Device{Device: admin.Device{Address: a, DeviceSettings: settings}}
+	return &Device{Address: a, DeviceSettings: settings}
 }
 
 func (s *Server) deleteMember(ctx context.Context, r *http.Request, _ map[string]any) (any, error) {

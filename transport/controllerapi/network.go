@@ -108,7 +108,7 @@ func unpack(extra json.RawMessage, defaults object) object {
 func ReadNetwork(body map[string]any, was *admin.Network) *admin.Change {
 	c := &admin.Change{}
 	if was == nil {
-		was = &admin.Network{NetworkSettings: admin.NetworkSettings{Broadcast: true, MulticastLimit: 32}}
+		was = &admin.Network{Broadcast: true, MulticastLimit: 32}
 		c.Broadcast, c.Rules, c.Set = true, vl2.AcceptAll(), []string{"broadcast", "rules"} // as in ZeroTier's controller, all frames pass
 	}
 	c.Assign, c.TraceTarget, c.TraceLevel = was.Assign, was.TraceTarget, was.TraceLevel

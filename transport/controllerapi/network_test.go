@@ -80,7 +80,7 @@ func TestDeviceRecordReadsBack(t *testing.T) {
 			Tags:         []admin.DeviceTag{{ID: 1, Value: rapid.Uint32().Draw(t, "tag")}},
 			Extra:        json.RawMessage(`{"serial":9007199254740993}`), // no float64 holds it
 		}
-		record := deviceRecord(1, &Device{Device: admin.Device{Address: 0x1122334455, DeviceSettings: want}})
+		record := deviceRecord(1, &Device{Address: 0x1122334455, DeviceSettings: want})
 		if diff := cmp.Diff(want, ReadDevice(sentBack(t, record), nil).DeviceSettings, sameSettings); diff != "" {
 			t.Errorf("ReadDevice of a record (-want +got):\n%s", diff)
 		}
@@ -89,7 +89,7 @@ func TestDeviceRecordReadsBack(t *testing.T) {
 
 // A patch that set more would undo what another request has just changed.
 func TestPatchSetsOnlyWhatIsNamed(t *testing.T) {
-	was := &admin.Network{Revision: 7, NetworkSettings: admin.NetworkSettings{MTU: 2800, MulticastLimit: 32, Rules: vl2.AcceptAll()}}
+	was := &admin.Network{Revision: 7, MTU: 2800, MulticastLimit: 32, Rules: vl2.AcceptAll()}
 	for _, c := range []struct {
 		body     string
 		set      []string

@@ -193,7 +193,7 @@ func TestTextStaysText(t *testing.T) {
 		{0x12345678e9, "-", "'12345678e9,'-,"},
 		{0x12e4567890, "a;@b", "12e4567890,a;'@b,"},
 	} {
-		file := write(t, admin.Device{Address: c.address, DeviceSettings: admin.DeviceSettings{Name: c.name}})
+		file := write(t, admin.Device{Address: c.address, Name: c.name})
 		if _, row, _ := strings.Cut(string(file), "\n"); !strings.HasPrefix(row, c.want) {
 			t.Errorf("device %s called %q is written as %q, want %q", c.address, c.name, row, c.want)
 		}

@@ -291,7 +291,7 @@ func (h *Hasher) GenerateContext(ctx context.Context) (*SecretIdentity, error) {
 		d := h.Digest(&kp.public)
 		a := AddressFrom(d[59:])
 		if d[0] < hashThreshold && !a.Reserved() {
-			return &SecretIdentity{Identity: Identity{Address: a, Key: kp.public}, keys: kp}, nil
+			return &SecretIdentity{Address: a, Key: kp.public, keys: kp}, nil
 		}
 	}
 }

@@ -119,7 +119,7 @@ func (a *Service) LogOut(ctx context.Context, who *Person) error {
 	return a.records.Edit(ctx, "log out", func(tx *records.Tx) error {
 		account := records.Accounts.Get(tx, accountKey(&who.Profile))
 		if account == nil { // the login began without a quorum
-			account = &records.Account{Row: records.Row{Key: accountKey(&who.Profile)}, Profile: who.Profile, SignedIn: who.At}
+			account = &records.Account{Key: accountKey(&who.Profile), Profile: who.Profile, SignedIn: who.At}
 		}
 		account.Generation++
 		records.Accounts.Put(tx, account)
@@ -198,7 +198,7 @@ func arrive(tx *records.Tx, who *Person) (what string) {
 	case barred == "" && !hasAnyRight(records.In(tx.State), who): // at a public provider, that is anybody in the world
 		return ""
 	default:
-		account = &records.Account{Row: records.Row{Key: key}, Profile: who.Profile}
+		account = &records.Account{Key: key, Profile: who.Profile}
 	}
 	if barred != "" { // it keeps the name that operators know
 		account.BarredAs = barred

@@ -123,7 +123,7 @@ func (r *rig) allow(p admin.SignInPolicy) {
 
 // person returns somebody with a verified address, who has just signed in at the provider.
 func person(subject, address string, groups ...string) *Person {
-	return &Person{Profile: records.Profile{Issuer: "i", Subject: subject, Name: address, Email: address, Groups: groups}, At: time.Now()}
+	return &Person{Issuer: "i", Subject: subject, Name: address, Email: address, Groups: groups, At: time.Now()}
 }
 
 func (r *rig) isIn(device vl1.Address) bool { return r.state().Networks.Authorizes(device) }
@@ -161,7 +161,7 @@ func TestRedeem(t *testing.T) {
 			r.log.Must(&fsm.SetAccess{Rules: []fsm.AccessRule{{Address: device, Verdict: fsm.AccessDeny}}})
 		}, http.StatusForbidden},
 		"the network was deleted": {func(r *rig, _ string, _ *admin.InvitationName) {
-			r.log.Must(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: home}}})
+			r.log.Must(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: home}})
 		}, http.StatusNotFound},
 	} {
 		t.Run(why, func(t *testing.T) {
@@ -258,7 +258,7 @@ func TestOldInvitationsGo(t *testing.T) {
 
 func TestAPITokens(t *testing.T) {
 	atBothLevels(t, func(r *rig) {
-		q := &admin.APITokenRequest{Name: "ci", Rights: admin.Rights{Role: admin.ConsoleLook}}
+		q := &admin.APITokenRequest{Name: "ci", Role: admin.ConsoleLook}
 		var first *admin.NewAPIToken
 		r.log.Overtake = func() { first, _ = r.CreateAPIToken(t.Context(), q) }
 		second, err := r.CreateAPIToken(t.Context(), q)
@@ -321,7 +321,7 @@ func TestLinkShowsOnlyTheDeviceThatItHasLetIn(t *testing.T) {
 			t.Errorf("request %d: device %s is shown: %v, want %v", i, step.device, got, step.shown)
 		}
 	}
-	withTag := &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Tags: []admin.DeviceTag{{ID: 1}}}}
+	withTag := &admin.InvitationRequest{Network: home, Tags: []admin.DeviceTag{{ID: 1}}}
 	if mayShow(path.Base(must(r.Invite(t.Context(), withTag)).Link), other) {
 		t.Error("an invitation shows a device to which it has only added a tag")
 	}

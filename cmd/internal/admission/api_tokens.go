@@ -42,9 +42,10 @@ func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) 
 	if !join.ValidName(q.Name) {
 		return nil, admin.Refuse("", "the name of a token has letters, digits, dots and dashes", "")
 	}
-	made := &admin.NewAPIToken{Token: TokenPrefix + rand.Text(), URL: links[0].URL, Pin: links[0].Pin, APIToken: admin.APIToken{
+	made := &admin.NewAPIToken{
+		Token: TokenPrefix + rand.Text(), URL: links[0].URL, Pin: links[0].Pin,
 		Name: q.Name, Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), defaultTokenTTL)).Round(time.Second), Rights: q.Rights,
-	}}
+	}
 	return made, a.records.Edit(ctx, "create API token", func(tx *records.Tx) (err error) {
 		made.Owner, err = findTokenOwner(tx, q.Owner)
 		if err != nil {
@@ -58,7 +59,7 @@ func (a *Service) CreateAPIToken(ctx context.Context, q *admin.APITokenRequest) 
 				return admin.Refuse("", "there is a token with this name", "choose another name, or revoke it first")
 			}
 		}
-		records.APITokens.Put(tx, &records.APIToken{Row: records.Row{Key: hashOf(made.Token)}, APIToken: made.APIToken})
+		records.APITokens.Put(tx, &records.APIToken{Key: hashOf(made.Token), APIToken: made.APIToken})
 		return requireNetworks(tx, &q.Rights)
 	})
 }

@@ -38,7 +38,7 @@ func (a *Service) NoteJoinToken(ctx context.Context, id string) error {
 				records.JoinTokenParents.Delete(tx, other.Key)
 			}
 		}
-		records.JoinTokenParents.Put(tx, &records.JoinTokenParent{Row: records.Row{Key: id}, Parent: parent, Noted: a.now()})
+		records.JoinTokenParents.Put(tx, &records.JoinTokenParent{Key: id, Parent: parent, Noted: a.now()})
 		return nil
 	})
 }
@@ -77,7 +77,7 @@ func parentsNamed(s *fsm.State, q *admin.CredentialName) (*parents, error) {
 
 // parents returns all credentials of a person.
 func (n *named) parents(s *fsm.State) *parents {
-	p := &parents{CredentialName: admin.CredentialName{Kind: admin.CredentialPerson, Name: n.name}, accounts: n.accounts, names: n.names(s)}
+	p := &parents{Kind: admin.CredentialPerson, Name: n.name, accounts: n.accounts, names: n.names(s)}
 	for _, name := range p.names {
 		p.tokens = append(p.tokens, records.HistoryOf(records.In(s), name).Tokens...)
 	}

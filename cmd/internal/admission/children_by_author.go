@@ -41,7 +41,7 @@ func (c *children) addOpenings(s *fsm.State, n *network.Network) {
 // closeOpenings takes back what [children.addOpenings] lists. Devices that are in stay in.
 func (c *children) closeOpenings(tx *records.Tx, id vl2.NetworkID) {
 	if n, exists := tx.State.Networks.Network(id); exists && c.isAuthor(n.PublicBy) {
-		tx.Add(&fsm.Network{Change: network.Change{Set: network.NetworkPublic, To: network.Network{ID: id}}})
+		tx.Add(&fsm.Network{Set: network.NetworkPublic, To: network.Network{ID: id}})
 	}
 	for _, author := range c.authors {
 		records.RemoveRuleEntries(tx, id, author)

@@ -49,7 +49,7 @@ func (r *rig) checkCascade(want ...string) {
 func TestCascadeOfAPublicNetwork(t *testing.T) {
 	r := newRig(t, network.AuthorsLevel)
 	setPublic := func(author string, public bool) {
-		r.applyAs(author, &fsm.Network{Change: network.Change{Set: network.NetworkPublic, To: network.Network{ID: home, Public: public}}})
+		r.applyAs(author, &fsm.Network{Set: network.NetworkPublic, To: network.Network{ID: home, Public: public}})
 	}
 	join := func(a vl1.Address) {
 		r.log.Must(fsm.Asked{AskedDevices: network.AskedDevices{{Network: home, Device: vl1.Identity{Address: a}}}})

@@ -67,7 +67,7 @@ func TestCascadeOfAForgottenInvitation(t *testing.T) {
 
 func TestDevicesOfATokenAreListedAfterWeeks(t *testing.T) {
 	r := newRig(t, fsm.RecordsLevel)
-	token := must(r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "ci", Rights: admin.Rights{Role: admin.ConsoleNetworks}}))
+	token := must(r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "ci", Role: admin.ConsoleNetworks}))
 	credential := r.TokenOf(token.Token).Credential()
 	made := must(r.Invite(admin.WithCaller(t.Context(), admin.Caller{Credential: credential}), &admin.InvitationRequest{Network: home}))
 	r.must(r.Redeem(t.Context(), path.Base(made.Link), Applicant{Address: 1}))

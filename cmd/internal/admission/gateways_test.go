@@ -17,12 +17,12 @@ import (
 func newGatewayRig(t *testing.T, level int) *rig {
 	t.Helper()
 	r := newRig(t, level)
-	r.log.Must(&fsm.Network{Change: network.Change{Set: network.NetworkAssign | network.NetworkRoutes, To: network.Network{
+	r.log.Must(&fsm.Network{Set: network.NetworkAssign | network.NetworkRoutes, To: network.Network{
 		ID: home, AssignV4: true, Routes: []vl2.Route{
 			{Target: netip.MustParsePrefix("10.1.0.0/16")},
 			{Target: netip.MustParsePrefix("10.9.0.0/16"), Via: netip.MustParseAddr("10.1.0.9")},
 		},
-	}}})
+	}})
 	return r
 }
 

@@ -141,7 +141,7 @@ func (h *history) policyText(isIdle bool) string {
 }
 
 func (h *history) policyChange(isIdle bool) *admin.Change {
-	c := &admin.Change{ID: h.id, NetworkSettings: admin.NetworkSettings{Policy: h.policyText(isIdle)}}
+	c := &admin.Change{ID: h.id, Policy: h.policyText(isIdle)}
 	c.Mark(&c.Policy)
 	return c
 }
@@ -374,13 +374,13 @@ func (h *history) importTable() *step {
 
 // adopt takes the network over once more, with a device that it may have blocked, and another one, whose name or policy may be wrong.
 func (h *history) adopt() *step {
-	d := admin.DeviceChange{Address: h.anyDevice(), DeviceSettings: admin.DeviceSettings{Authorized: true}}
+	d := admin.DeviceChange{Address: h.anyDevice(), Authorized: true}
 	d.Mark(&d.Authorized)
 	other := admin.Change{ID: h.id + 1}
 	other.Name, other.Policy = h.anyNetworkName(), roleLine+oneOf(h, idleSentence, "staff reaches guest")
 	other.Mark(&other.Name, &other.Policy)
 	devices := []admin.DeviceChange{d}
-	both := []admin.Adopted{{Change: admin.Change{ID: h.id}, Devices: devices}, {Change: other, Devices: devices}}
+	both := []admin.Adopted{{ID: h.id, Devices: devices}, {Change: other, Devices: devices}}
 	_, err := h.networks.AdoptNetworks(h.operator(), &admin.NetworksAdoption{Networks: both})
 	return &step{what: fmt.Sprintf("adopt %s with %q", other.Name, other.Policy), err: err}
 }

@@ -25,7 +25,7 @@ var spellings = []string{
 }
 
 func (r *rig) token(name, owner string) string {
-	q := &admin.APITokenRequest{Name: name, Owner: owner, Rights: admin.Rights{Role: admin.ConsoleEverything}}
+	q := &admin.APITokenRequest{Name: name, Owner: owner, Role: admin.ConsoleEverything}
 	return must(r.CreateAPIToken(r.tb.Context(), q)).Token
 }
 
@@ -45,7 +45,7 @@ func (r *rig) equip(user, spelling string, first vl1.Address, withProvider bool)
 	isIn := func(a vl1.Address) func() bool { return func() bool { return r.isIn(a) } }
 	unused := first + 10
 	admits := func(ctx context.Context, owner string) func() bool {
-		made := must(r.Invite(ctx, &admin.InvitationRequest{Network: home, Uses: 9, InvitationTerms: admin.InvitationTerms{Owner: owner}}))
+		made := must(r.Invite(ctx, &admin.InvitationRequest{Network: home, Uses: 9, Owner: owner}))
 		return func() bool {
 			unused++
 			return r.Redeem(r.tb.Context(), path.Base(made.Link), Applicant{Address: unused}) == nil && r.isIn(unused)
@@ -102,7 +102,7 @@ func offboard(t *testing.T, withProvider bool, given, blocked string) {
 	r := newRig(t, records.OwnersLevel)
 	if withProvider {
 		r.allow(admin.SignInPolicy{Network: home, Anybody: true})
-		must(r.SetGroupRole(t.Context(), &admin.GroupRole{Group: "admins", Rights: admin.Rights{Role: admin.ConsoleEverything}}))
+		must(r.SetGroupRole(t.Context(), &admin.GroupRole{Group: "admins", Role: admin.ConsoleEverything}))
 	} else {
 		r.must(records.SignInProvider.Set(t.Context(), r.records, "test", nil))
 	}
@@ -127,7 +127,7 @@ func offboard(t *testing.T, withProvider bool, given, blocked string) {
 		t.Errorf("a second block ends %+v", again.Holdings.Items)
 	}
 	_, linkErr := r.LinkCaller(name)
-	_, tokenErr := r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "x", Owner: name, Rights: admin.Rights{Role: admin.ConsoleLook}})
+	_, tokenErr := r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "x", Owner: name, Role: admin.ConsoleLook})
 	for _, err := range []error{linkErr, tokenErr, r.CheckNotBlocked(name)} {
 		if !strings.Contains(fmt.Sprint(err), "ann@example.net is blocked") {
 			t.Errorf("a new credential: %v", err)
@@ -147,7 +147,7 @@ func TestOnePersonInTheList(t *testing.T) {
 		r.storeOwner(vl1.Address(1+i), fmt.Sprintf(spelling, "ann"))
 	}
 	r.token("ben", "Ben <ben@example.net>")
-	must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Owner: "CHO@example.net"}}))
+	must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, Owner: "CHO@example.net"}))
 	want := []admin.Person{
 		{Name: "ann@example.net", Devices: len(spellings), Authorized: len(spellings)},
 		{Name: "ben@example.net", Tokens: 1},
@@ -164,10 +164,10 @@ func TestTwoAddressesAreRefused(t *testing.T) {
 	r.storeOwner(1, "ann@example.net")
 	limited := admin.WithRights(t.Context(), &admin.Rights{Role: admin.ConsoleNetworks, Networks: []vl2.NetworkID{home}})
 	errs := make([]error, 6)
-	_, errs[0] = r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Owner: two}})
+	_, errs[0] = r.Invite(t.Context(), &admin.InvitationRequest{Network: home, Owner: two})
 	_, errs[1] = r.GiveDevice(t.Context(), &admin.DeviceOwner{Network: home, Device: 1, Owner: two})
 	_, errs[2] = r.GiveDevice(limited, &admin.DeviceOwner{Network: home, Device: 1, Owner: two})
-	_, errs[3] = r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "x", Owner: two, Rights: admin.Rights{Role: admin.ConsoleLook}})
+	_, errs[3] = r.CreateAPIToken(t.Context(), &admin.APITokenRequest{Name: "x", Owner: two, Role: admin.ConsoleLook})
 	_, errs[4] = r.BarPerson(t.Context(), &admin.PersonChange{Name: two, Barred: true})
 	_, errs[5] = r.LinkCaller(two)
 	for i, err := range errs {
@@ -186,7 +186,7 @@ func TestTokenThatIsMadeDuringABlockEnds(t *testing.T) {
 		t.Error("a token that has overtaken the block works")
 	}
 	r.log.Overtake = func() { r.bar("ben@example.net") }
-	q := &admin.APITokenRequest{Name: "ben", Owner: "ben@example.net", Rights: admin.Rights{Role: admin.ConsoleLook}}
+	q := &admin.APITokenRequest{Name: "ben", Owner: "ben@example.net", Role: admin.ConsoleLook}
 	if made, err := r.CreateAPIToken(t.Context(), q); err == nil || r.TokenOf(made.Token) != nil {
 		t.Errorf("a token that the block has overtaken: %v", err)
 	}
@@ -215,9 +215,9 @@ func TestTokenCannotLeaveItsOwner(t *testing.T) {
 // An earlier release has blocked people, and has left their invitations open.
 func TestInvitationOfABlockedPersonIsNotOpen(t *testing.T) {
 	r := newRig(t, records.OwnersLevel-1)
-	made := must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Owner: "ann@x.net"}}))
+	made := must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, Owner: "ann@x.net"}))
 	r.must(r.records.Edit(t.Context(), "test", func(tx *records.Tx) error {
-		records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: "ann@x.net"}})
+		records.BarredPeople.Put(tx, &records.Barred{Key: "ann@x.net"})
 		return nil
 	}))
 	for _, when := range []string{"blocked", "unblocked"} {

@@ -152,7 +152,7 @@ func (a *Service) Invite(ctx context.Context, q *admin.InvitationRequest) (*admi
 		ttl = defaultMoveTTL
 	}
 	v := &records.Invitation{
-		Row: records.Row{Key: hashOf(code), Network: n.ID}, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
+		Key: hashOf(code), Network: n.ID, Uses: max(q.Uses, 1), Note: q.Note, InvitationTerms: q.InvitationTerms,
 		Expires: a.now().Add(cmp.Or(seconds(q.TTLSeconds), ttl)).Round(time.Second),
 	}
 	v.Owner, err = admin.ParsePerson(v.Owner)
@@ -324,7 +324,7 @@ func revokeInvitation(tx *records.Tx, q *admin.InvitationName) (revoked *records
 	if revoked != nil || len(id) != records.InvitationIDLen {
 		return revoked
 	}
-	forgotten := &records.Invitation{Row: records.Row{Key: id, Network: q.Network}, Revoked: true}
+	forgotten := &records.Invitation{Key: id, Network: q.Network, Revoked: true}
 	devices := len(invitedBy(tx.State, forgotten))
 	if devices == 0 {
 		return nil

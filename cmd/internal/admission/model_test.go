@@ -179,10 +179,10 @@ func newModelWorld(t *testing.T, seed uint64) *modelWorld {
 	must(0, records.SignInProvider.Set(ctx, w.records, "test", &records.Provider{Provider: &admin.Provider{Issuer: "i"}}))
 	must(w.SetSignInPolicy(ctx, &admin.SignInPolicy{
 		Network: w.id, Groups: []string{"staff"}, ForSeconds: signInSeconds,
-		Tags: []admin.GroupTag{{Group: "admins", DeviceTag: admin.DeviceTag{ID: roleTag, Value: adminRole}}},
+		Tags: []admin.GroupTag{{Group: "admins", ID: roleTag, Value: adminRole}},
 	}))
-	must(w.SetGroupRole(ctx, &admin.GroupRole{Group: "admins", Rights: admin.Rights{Role: admin.ConsoleEverything}}))
-	must(w.SetGroupRole(ctx, &admin.GroupRole{Group: "staff", Rights: admin.Rights{Role: admin.ConsoleLook}}))
+	must(w.SetGroupRole(ctx, &admin.GroupRole{Group: "admins", Role: admin.ConsoleEverything}))
+	must(w.SetGroupRole(ctx, &admin.GroupRole{Group: "staff", Role: admin.ConsoleLook}))
 	for i := range 3 {
 		w.people = append(w.people, &modelPerson{subject: fmt.Sprint(i), address: fmt.Sprint(i, "@example.net"), groups: []string{"staff"}})
 	}
@@ -223,7 +223,7 @@ func tagMap(tags []admin.DeviceTag) map[uint32]uint32 {
 }
 
 func (w *modelWorld) newToken() {
-	made := must(w.CreateAPIToken(w.Context(), &admin.APITokenRequest{Name: "ci", Rights: admin.Rights{Role: admin.ConsoleNetworks}}))
+	made := must(w.CreateAPIToken(w.Context(), &admin.APITokenRequest{Name: "ci", Role: admin.ConsoleNetworks}))
 	w.token = w.TokenOf(made.Token).Credential()
 }
 
@@ -425,7 +425,7 @@ func (w *modelWorld) byHand(c *admin.DeviceChange) {
 
 func (w *modelWorld) authorize() {
 	a, d := w.device()
-	c := &admin.DeviceChange{Address: a, DeviceSettings: admin.DeviceSettings{Authorized: true}, ForSeconds: pick[uint32](w, 0, 901)}
+	c := &admin.DeviceChange{Address: a, Authorized: true, ForSeconds: pick[uint32](w, 0, 901)}
 	if c.Mark(&c.Authorized); c.ForSeconds != 0 {
 		c.Mark(&c.ForSeconds)
 	}

@@ -81,7 +81,7 @@ func requireNetworks(tx *records.Tx, rights *admin.Rights) error {
 		if _, err := networkIn(tx.State, id); err != nil {
 			return err
 		}
-		tx.Add(&fsm.Network{Change: network.Change{To: network.Network{ID: id}}}) // it sets nothing, and fails without the network
+		tx.Add(&fsm.Network{To: network.Network{ID: id}}) // it sets nothing, and fails without the network
 	}
 	return nil
 }

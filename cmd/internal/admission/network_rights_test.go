@@ -12,7 +12,7 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-var deleteHome = &fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: home}}}
+var deleteHome = &fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: home}}
 
 func rightsIn(networks ...vl2.NetworkID) admin.Rights {
 	return admin.Rights{Role: admin.ConsoleNetworks, Networks: networks}

@@ -125,7 +125,7 @@ func findOwner(tx *records.Tx, typed string, rights *admin.Rights) (owner, error
 	if err != nil {
 		return owner{}, err
 	}
-	person, account := &Person{Profile: records.Profile{Name: who.name}}, ""
+	person, account := &Person{Name: who.name}, ""
 	switch len(who.accounts) {
 	case 0:
 	case 1:

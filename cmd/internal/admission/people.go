@@ -372,7 +372,7 @@ func (a *Service) block(ctx context.Context, who *named, q *admin.PersonChange) 
 // bar refuses the accounts, and their address too: the person may make a new account with it.
 func (n *named) bar(tx *records.Tx) {
 	if len(n.accounts) == 0 || !strings.HasPrefix(n.name, subjectPrefix) {
-		records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: n.name}})
+		records.BarredPeople.Put(tx, &records.Barred{Key: n.name})
 	}
 	for _, found := range n.accounts {
 		if account := records.Accounts.Get(tx, found.Key); account != nil && account.BarredAs == "" {
@@ -381,7 +381,7 @@ func (n *named) bar(tx *records.Tx) {
 			}
 			account.Generation++
 			records.Accounts.Put(tx, account)
-			records.BarredPeople.Put(tx, &records.Barred{Row: records.Row{Key: account.BarredAs}})
+			records.BarredPeople.Put(tx, &records.Barred{Key: account.BarredAs})
 		}
 	}
 	for d := range n.devices(tx.State) {

@@ -15,7 +15,7 @@ import (
 
 func (r *rig) setPolicy(text string) {
 	to := network.Network{ID: home, Policy: text, Rules: vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})}
-	r.log.Must(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: network.NetworkPolicy | network.NetworkRules, To: to}})
+	r.log.Must(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkPolicy | network.NetworkRules, To: to})
 }
 
 func TestOnlyOperatorsGiveNamesOfThePolicy(t *testing.T) {
@@ -26,7 +26,7 @@ func TestOnlyOperatorsGiveNamesOfThePolicy(t *testing.T) {
 	r.must(r.SignIn(t.Context(), person("1", "eve@example.net"), home, Applicant{Address: 2, Name: "boss"}))
 	r.must(r.redeemNew(admin.InvitationTerms{Name: "boss"}, Applicant{Address: 3}))
 	r.must(r.redeemNew(admin.InvitationTerms{Name: "boss"}, Applicant{Address: 4}))
-	made, err := r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Name: "boss"}})
+	made, err := r.Invite(t.Context(), &admin.InvitationRequest{Network: home, Name: "boss"})
 	if err != nil || !strings.Contains(fmt.Sprint(made.Notes), "a new one will be called boss-6") {
 		t.Errorf("an invitation for a name that is taken: %+v, %v", made, err)
 	}

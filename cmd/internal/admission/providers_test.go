@@ -91,7 +91,7 @@ func (p *fakeProvider) settings(s admin.Provider) *admin.Provider {
 func newSiteRig(t *testing.T) *rig {
 	t.Helper()
 	r := newRig(t, fsm.RecordsLevel)
-	r.must(records.PublicPages.Set(t.Context(), r.records, "test", &records.Pages{Pages: admin.Pages{URL: "https://zt.example.net"}}))
+	r.must(records.PublicPages.Set(t.Context(), r.records, "test", &records.Pages{URL: "https://zt.example.net"}))
 	return r
 }
 

@@ -195,7 +195,7 @@ func TestReplacementIsRefused(t *testing.T) {
 			}
 		}
 	})
-	q := &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Replaces: 1}}
+	q := &admin.InvitationRequest{Network: home, Replaces: 1}
 	if _, err := newRig(t, records.OwnersLevel-1).Invite(t.Context(), q); !strings.Contains(fmt.Sprint(err), "needs feature level 7") {
 		t.Errorf("before the upgrade is finalized: %v", err)
 	}
@@ -204,7 +204,7 @@ func TestReplacementIsRefused(t *testing.T) {
 func TestBlockOvertakesAReplacement(t *testing.T) {
 	r := newRig(t, records.OwnersLevel)
 	r.storeOwner(1, "")
-	made := must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, InvitationTerms: admin.InvitationTerms{Replaces: 1}}))
+	made := must(r.Invite(t.Context(), &admin.InvitationRequest{Network: home, Replaces: 1}))
 	r.log.Overtake = func() {
 		out := network.Device{Network: home, Address: 1}
 		r.log.Must(fsm.Devices{DeviceChanges: network.DeviceChanges{{Set: network.DeviceAuthorized, To: out}}})

@@ -37,7 +37,7 @@ func (h *history) edit(c admin.DeviceChange, fields ...string) {
 }
 
 func authorizedAs(a vl1.Address, name string) admin.DeviceChange {
-	return admin.DeviceChange{Address: a, DeviceSettings: admin.DeviceSettings{Name: name, Authorized: true}}
+	return admin.DeviceChange{Address: a, Name: name, Authorized: true}
 }
 
 // replaceLapsedKiosk ends the access of the kiosk, and gives its name to the laptop.

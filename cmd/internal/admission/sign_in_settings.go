@@ -124,7 +124,7 @@ func (a *Service) SetGroupRole(ctx context.Context, next *admin.GroupRole) (*adm
 		case next.Group == "":
 			return admin.Refuse("", "the name of the group is empty", "")
 		}
-		records.ConsoleRoles.Put(tx, &records.Role{Row: records.Row{Key: next.Group}, GroupRole: *next})
+		records.ConsoleRoles.Put(tx, &records.Role{Key: next.Group, GroupRole: *next})
 		return cmp.Or(next.Check(), requireNetworks(tx, &next.Rights))
 	})
 }

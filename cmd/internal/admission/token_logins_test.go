@@ -16,7 +16,7 @@ func TestEndsOfALoginByToken(t *testing.T) {
 		r.must(err)
 	}
 	create := func(r *rig) string {
-		q := &admin.APITokenRequest{Name: "ann", TTLSeconds: 3600, Rights: admin.Rights{Role: admin.ConsoleLook}}
+		q := &admin.APITokenRequest{Name: "ann", TTLSeconds: 3600, Role: admin.ConsoleLook}
 		made, err := r.CreateAPIToken(r.tb.Context(), q)
 		r.must(err)
 		return made.Token

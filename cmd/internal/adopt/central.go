@@ -83,7 +83,7 @@ func (c *CentralNetwork) Successor(id vl2.NetworkID) (*Successor, error) {
 	if err := cmp.Or(top.err(), rules.err); err != nil {
 		return nil, centralError{fmt.Errorf("network %s: %w", c.ID, err)}
 	}
-	s := &Successor{Adopted: admin.Adopted{Change: *controllerapi.ReadNetwork(record, nil)}, LacksRules: rules.missing}
+	s := &Successor{Change: *controllerapi.ReadNetwork(record, nil), LacksRules: rules.missing}
 	n := &s.Adopted
 	n.ID = id
 	record["rules"] = nil // they have their own warnings

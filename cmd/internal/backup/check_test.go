@@ -79,7 +79,7 @@ func (r *rig) grow() {
 	for i := range int(routine.archive)/len(noise) + 1 {
 		_, _ = random.Read(noise) // never fails
 		ballast := record.Record{Collection: "ballast", Key: fmt.Sprint(i), Value: fmt.Sprintf("%x", noise)}
-		r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{ballast}}})
+		r.do(&fsm.SetRecords{Changes: []record.Record{ballast}})
 	}
 }
 

@@ -161,7 +161,7 @@ func (c *checker) readArchive(ctx context.Context, own *history, b agent.Backup,
 	}
 	meta := a.Meta()
 	c.base = readArchive{
-		File: b.File, link: link{position: position{state.Index, state.Mark()}, time: state.Time},
+		File: b.File, position: position{state.Index, state.Mark()}, time: state.Time,
 		makeup: makeupOf(state, meta.Secrets, HistoryInName(b.Name) != "", isSealedName(b.Name)), created: meta.Created,
 		lacksPlanetKey: meta.Secrets.Any() && meta.Planet != nil && !meta.HoldsPlanetKey(), recipients: meta.Secrets.Recipients,
 	}

@@ -112,7 +112,7 @@ func inBubble(t *testing.T, root *vl1.SecretIdentity, test func(*rig)) {
 		r.do(&fsm.Bootstrap{ID: [16]byte{7}, Name: "alice", Root: root.Identity, Created: 1})
 		r.do(&fsm.MemberUp{ID: 1, Name: "m1"})
 		r.do(&fsm.Set{Key: "feature_level", Value: fmt.Sprint(fsm.RecordsLevel)})
-		r.do(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: lan}}})
+		r.do(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: lan}})
 		r.setPolicy(func(p *Policy) { p.History, p.Seal = day, new(false) })
 		test(r)
 	})
@@ -193,7 +193,7 @@ func (r *rig) pieces() []string {
 
 func (r *rig) setRecord(value string) {
 	r.Helper()
-	r.do(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: "notes", Value: value}}}})
+	r.do(&fsm.SetRecords{Changes: []record.Record{{Collection: "notes", Value: value}}})
 }
 
 // change makes one random decision, and lets some time pass.

@@ -52,8 +52,10 @@ func BenchmarkRename(b *testing.B) {
 			change(ctx, all...)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
-				rename := admin.DeviceChange{Address: all[i%devices].Address, Set: []string{"name"}}
-				rename.Name = "pc" + strconv.Itoa(i)
+				rename := admin.DeviceChange{
+					Address: all[i%devices].Address, Set: []string{"name"},
+					Name: "pc" + strconv.Itoa(i),
+				}
 				change(admin.WithAttempt(ctx, &admin.Attempt{By: "ann", What: "rename", FromRequest: true}), rename)
 			}
 		})

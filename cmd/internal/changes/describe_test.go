@@ -22,7 +22,7 @@ const home = recordstest.Home
 
 func changeNetwork(set network.Fields, to network.Network) fsm.Command {
 	to.ID = home
-	return &fsm.Network{Change: network.Change{Set: set, To: to}}
+	return &fsm.Network{Set: set, To: to}
 }
 
 func setPolicy(text string) fsm.Command {
@@ -72,7 +72,7 @@ func TestSummaries(t *testing.T) {
 		},
 		{fsm.Devices{DeviceChanges: network.DeviceChanges{forget}}, inHome + ", " + laptop + ": removed"},
 		{
-			&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: home}}},
+			&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: home}},
 			inHome + ": removed; " + laptop + ": removed",
 		},
 		{&fsm.Set{Key: "max_peers", Value: "5000"}, "settings: max_peers none → 5000"},
@@ -96,7 +96,7 @@ func TestEarlierRulesCanBeSetAgain(t *testing.T) {
 	const policy = "everybody reaches everybody\n"
 	change := describe(log, setPolicy(policy)).RulesOf(home)
 
-	earlier, err := (&admin.Network{NetworkSettings: admin.NetworkSettings{Policy: policy}}).ParseRulesOrPolicy([]byte(change.Before))
+	earlier, err := (&admin.Network{Policy: policy}).ParseRulesOrPolicy([]byte(change.Before))
 	if err != nil || change.After != policy {
 		t.Fatalf("got %+v: %v", change, err)
 	}
@@ -110,13 +110,13 @@ func TestRecordsHaveValuesButNoSecrets(t *testing.T) {
 	log := newLog(t)
 	tx := records.Begin(log.View().State())
 	records.Webhooks.Put(tx, &records.Webhook{
-		Row: records.Row{Key: "chat"}, Webhook: admin.Webhook{Name: "chat", Host: "example.net"}, Target: records.Sealed(secret),
+		Key: "chat", Name: "chat", Host: "example.net", Target: records.Sealed(secret),
 		Parent: admin.Credential{Kind: admin.CredentialAPIToken, Name: "ci", ID: secret},
 	})
-	records.APITokens.Put(tx, &records.APIToken{Row: records.Row{Key: secret}, APIToken: admin.APIToken{Name: "ci"}})
+	records.APITokens.Put(tx, &records.APIToken{Key: secret, Name: "ci"})
 	records.Backups.Put(tx, &records.BackupPolicy{Store: &records.BackupStore{Where: "s3://b", Credentials: records.Sealed(secret)}})
 	records.SignInPolicies.Put(tx, &records.Policy{Row: records.RowOf(home), Emails: []string{"a@b", "c@d"}})
-	records.Returns.Put(tx, &records.Return{Row: records.Row{Key: secret}})
+	records.Returns.Put(tx, &records.Return{Key: secret})
 	tx.Add(changeNetwork(network.NetworkExtra, network.Network{Extra: []byte(`{"authTokens":["` + secret + `"]}`)}))
 	commands, err := tx.Commands()
 	if err != nil {

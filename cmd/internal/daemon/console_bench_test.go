@@ -80,12 +80,12 @@ func benchmarkPages(b *testing.B, peers, devices int) {
 		propose(cs)
 	}
 	lan := vl2.MakeNetworkID(m.dir.Identity.Address, 1)
-	propose(&fsm.Network{Change: network.Change{
+	propose(&fsm.Network{
 		Op: network.NetworkCreate, Set: network.NetworkName | network.NetworkAssign | network.NetworkRoutes | network.NetworkPools, To: network.Network{
 			ID: lan, Name: "home", AssignV4: true, Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.0.0.0/8")}},
 			Pools: []network.Pool{{First: netip.MustParseAddr("10.0.0.1"), Last: netip.MustParseAddr("10.255.255.254")}},
 		},
-	}})
+	})
 	for first := 0; first < devices; first += network.MaxDeviceChanges {
 		cs := make(network.DeviceChanges, network.MaxDeviceChanges)
 		for i := range cs {

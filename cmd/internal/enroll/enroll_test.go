@@ -82,9 +82,9 @@ func TestWhoMayReturn(t *testing.T) {
 			Members: []fsm.Member{{ID: 1, Name: "ams1", KeyHash: member}},
 			Tokens:  []fsm.Token{{ID: given.ID, SecretHash: given.SecretHash(), Used: 1, Expires: now.Add(time.Hour).UnixMilli()}},
 		}
-		v := &records.Return{Row: records.Row{Key: "ams1"}, Holder: hashText(member)}
+		v := &records.Return{Key: "ams1", Holder: hashText(member)}
 		v.Secret, v.JoinToken = hashText(own.SecretHash()), given.ID
-		r := &join.Request{Application: join.Application{Token: c.token.ID}, SecretHash: c.token.SecretHash(), KeyHash: machine}
+		r := &join.Request{Token: c.token.ID, SecretHash: c.token.SecretHash(), KeyHash: machine}
 		if c.change != nil {
 			c.change(s, v, r)
 		}

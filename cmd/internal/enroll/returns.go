@@ -197,7 +197,7 @@ func (k *Returns) keepRecord(ctx context.Context, s *fsm.State, self *fsm.Member
 	if s.Feature() < fsm.RecordsLevel || s.StatusOf(self.ID) != fsm.StatusUp {
 		return
 	}
-	want := &records.Return{Row: records.Row{Key: self.Name}, Holder: hashText(self.KeyHash), JoinToken: given}
+	want := &records.Return{Key: self.Name, Holder: hashText(self.KeyHash), JoinToken: given}
 	if k.written != "" {
 		want.Secret = hashText(k.own.SecretHash())
 	}

@@ -91,7 +91,7 @@ func (k *Returns) recordSettings(ctx context.Context, name, digest string) error
 			}
 		}
 		if digest != "" {
-			records.RestoreSettings.Put(tx, &records.UsedSettings{Row: records.Row{Key: name}, Digest: digest})
+			records.RestoreSettings.Put(tx, &records.UsedSettings{Key: name, Digest: digest})
 		}
 		return nil
 	}

@@ -129,7 +129,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	if err != nil || s.Planet == nil {
 		return nil, errUnavailable
 	}
-	script := &install.Invitation{Planet: install.Planet{World: s.Planet.World}, Network: n.ID, Names: names.Setup(n)}
+	script := &install.Invitation{World: s.Planet.World, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
 	script.Moon = p.o.RelayMoon()
 	script.GatewayTo, script.SiteToSite, script.NoMasquerade = v.GatewayTo, v.SiteToSite, v.NoMasquerade

@@ -65,7 +65,7 @@ func TestDeclarations(t *testing.T) {
 }
 
 func setRaw(log *recordstest.Log, r record.Record) {
-	log.Must(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{r}}})
+	log.Must(&fsm.SetRecords{Changes: []record.Record{r}})
 }
 
 func TestEditKeepsFieldsOfANewerVersion(t *testing.T) {
@@ -144,7 +144,7 @@ func TestLimitsAreForEachNetwork(t *testing.T) {
 
 func TestRestoreOnlyLowersARole(t *testing.T) {
 	role := func(name string, networks ...uint64) *Role {
-		r := &Role{GroupRole: admin.GroupRole{Rights: admin.Rights{Role: name}}}
+		r := &Role{Role: name}
 		for _, id := range networks {
 			r.Networks = append(r.Networks, vl2.NetworkID(id))
 		}

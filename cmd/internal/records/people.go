@@ -62,7 +62,7 @@ type PersonHistory struct {
 
 // HistoryOf returns the history of a person, which may be empty.
 func HistoryOf(from Source, name string) *PersonHistory {
-	return cmp.Or(PersonHistories.Get(from, name), &PersonHistory{Row: Row{Key: name}})
+	return cmp.Or(PersonHistories.Get(from, name), &PersonHistory{Key: name})
 }
 
 const linkPrefix = "link-" // the key of an account is hexadecimal

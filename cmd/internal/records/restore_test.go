@@ -75,7 +75,7 @@ func (h *history) change() {
 	id := pick(h, recordstest.Home, recordstest.Office, recordstest.Club)
 	if _, exists := h.state().Networks.Network(id); !exists || h.random.IntN(40) == 0 {
 		op := map[bool]network.Op{false: network.NetworkCreate, true: network.NetworkDelete}[exists]
-		must(h.cluster.Propose(h.Context(), &fsm.Network{Change: network.Change{Op: op, To: network.Network{ID: id}}}))
+		must(h.cluster.Propose(h.Context(), &fsm.Network{Op: op, To: network.Network{ID: id}}))
 		return
 	}
 	c := collections[pick(h, h.usable()...)]

@@ -238,7 +238,7 @@ func (r *Restore) FirstCommands(s *fsm.State, assumesLoss bool) []fsm.Command {
 		return commands
 	}
 	tx := records.Begin(s)
-	records.RestoreSettings.Put(tx, &records.UsedSettings{Row: records.Row{Key: r.Name}, Digest: r.Settings})
+	records.RestoreSettings.Put(tx, &records.UsedSettings{Key: r.Name, Digest: r.Settings})
 	used, _ := tx.Commands() // an earlier feature level has no such record
 	return append(commands, used...)
 }

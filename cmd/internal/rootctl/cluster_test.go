@@ -317,8 +317,8 @@ func (s *fakeMember) CreateToken(_ context.Context, r admin.TokenRequest) (*admi
 		return nil, err
 	}
 	return &admin.NewToken{
-		Token: admin.Token{ID: t.ID.String(), Note: r.Note, Expires: time.Now().Add(time.Duration(r.Life)*time.Second + time.Second), State: admin.TokenOpen},
-		Text:  t.Text(), CA: t.CA.String(), Addresses: t.Addresses,
+		ID: t.ID.String(), Note: r.Note, Expires: time.Now().Add(time.Duration(r.Life)*time.Second + time.Second), State: admin.TokenOpen,
+		Text: t.Text(), CA: t.CA.String(), Addresses: t.Addresses,
 	}, nil
 }
 

@@ -86,7 +86,7 @@ func adoptCentral(ctx context.Context, e *env, sources []string, o *networkAdopt
 		case o.dryRun && r.State == "adopted":
 			r.State = "would be adopted"
 		case !o.dryRun && r.canMove:
-			r.Move, err = e.moveLine(ctx, admin.InvitationRequest{Network: r.ID, InvitationTerms: admin.InvitationTerms{MovesFrom: r.From}})
+			r.Move, err = e.moveLine(ctx, admin.InvitationRequest{Network: r.ID, MovesFrom: r.From})
 			noLine = cmp.Or(noLine, err)
 		}
 	}

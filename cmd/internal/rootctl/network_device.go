@@ -202,7 +202,7 @@ func newDeviceName(e *env) *cobra.Command {
 		Example:           "  rootctl network device name home 8a1b2c3d4e laptop",
 		ValidArgsFunction: e.completeDevices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			change := &admin.DevicesCommand{Names: args[1:2], DeviceSettings: admin.DeviceSettings{Name: args[2]}}
+			change := &admin.DevicesCommand{Names: args[1:2], Name: args[2]}
 			change.Mark(&change.Name)
 			result, err := e.changeDevices(cmd.Context(), args[0], change)
 			if err != nil {

@@ -33,12 +33,13 @@ func (s *recordingRootd) record(change any) *admin.Network {
 }
 
 func (*recordingRootd) home() *admin.Network {
-	return &admin.Network{ID: 0x8056c2e21c000001, NetworkSettings: admin.NetworkSettings{
+	return &admin.Network{
+		ID:   0x8056c2e21c000001,
 		Name: "home", Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.20.0.0/24")}}, Records: []string{"nas A 10.20.0.7"},
 		Services:     []admin.NetworkService{{Name: "dns", DNS: true, Addresses: []netip.Addr{netip.MustParseAddr("10.20.0.1")}}},
 		Tags:         []admin.NetworkTag{{ID: 4, Name: "role"}},
 		Capabilities: []admin.NetworkCapability{{ID: 5, Name: "admin"}},
-	}}
+	}
 }
 
 func (s *recordingRootd) Networks(context.Context) ([]admin.Network, error) {

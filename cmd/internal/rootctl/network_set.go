@@ -149,7 +149,7 @@ func markGiven(mark func(...any), given func(string) bool, all []flagSetting) {
 }
 
 func (o *networkSetOptions) change(given func(string) bool) (*admin.Change, error) {
-	c := &admin.Change{NetworkSettings: admin.NetworkSettings{Name: o.name, Public: o.public, Broadcast: o.broadcast, MTU: o.mtu, MulticastLimit: o.multicastLimit}}
+	c := &admin.Change{Name: o.name, Public: o.public, Broadcast: o.broadcast, MTU: o.mtu, MulticastLimit: o.multicastLimit}
 	markGiven(c.Mark, given, []flagSetting{
 		{"name", &c.Name},
 		{"public", &c.Public},
@@ -246,7 +246,7 @@ func newDeviceSet(e *env) *cobra.Command {
 }
 
 func (o *deviceSetOptions) change(devices []string, given func(string) bool) (*admin.DevicesCommand, error) {
-	c := &admin.DevicesCommand{Names: devices, DeviceSettings: admin.DeviceSettings{Bridge: o.bridge, NoAutoAssign: !o.autoAssign}}
+	c := &admin.DevicesCommand{Names: devices, Bridge: o.bridge, NoAutoAssign: !o.autoAssign}
 	markGiven(c.Mark, given, []flagSetting{
 		{"bridge", &c.Bridge},
 		{"auto-assign", &c.NoAutoAssign},

@@ -18,7 +18,7 @@ import (
 )
 
 func newUpgrade(e *env) *cobra.Command {
-	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Upgrade}}, clusterOptions{}
+	o, own := rollOptions{Kind: rollout.Upgrade}, clusterOptions{}
 	back := false
 	c := group("upgrade [FILE...]", "Upgrade all servers, and then the second cluster",
 		"upgrade gives the cluster a new rootd: the program itself, or the .tar.gz of a release, one for each platform. It shows the plan and asks. "+
@@ -70,7 +70,7 @@ func newUpgrade(e *env) *cobra.Command {
 }
 
 func newRestart(e *env) *cobra.Command {
-	o, own := rollOptions{Request: rollout.Request{Kind: rollout.Restart}}, clusterOptions{}
+	o, own := rollOptions{Kind: rollout.Restart}, clusterOptions{}
 	c := &cobra.Command{
 		Use:   "restart",
 		Short: "Restart all servers, to apply a new configuration",

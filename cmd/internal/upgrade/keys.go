@@ -32,8 +32,10 @@ func (a *Agent) noteKeys(ctx context.Context) {
 		if err != nil {
 			continue // rootctl upgrade status reports it
 		}
-		own := records.MemberKeys{Member: a.Cluster.Name(), File: trust.Text(), HasSecret: program.HasSecretKey(a.Cluster.DataDir())}
-		own.Key = fmt.Sprint(a.Cluster.ID())
+		own := records.MemberKeys{
+			Member: a.Cluster.Name(), File: trust.Text(), HasSecret: program.HasSecretKey(a.Cluster.DataDir()),
+			Key: fmt.Sprint(a.Cluster.ID()),
+		}
 		if err := noteOwnKeys(ctx, a.records, &own); err != nil {
 			a.Logger.Debug("keys for upgrades not in the log yet", "error", err)
 		}

@@ -16,7 +16,7 @@ func TestUnchangedKeysCostNoLogEntry(t *testing.T) {
 		entries uint64
 	}{{"", 0}, {"a key", 1}, {"a key", 0}, {"another key", 1}, {"another key", 0}} {
 		before := log.View().State().Index
-		own := &records.MemberKeys{Row: records.Row{Key: "1"}, Member: "m1", File: step.file}
+		own := &records.MemberKeys{Key: "1", Member: "m1", File: step.file}
 		if err := noteOwnKeys(t.Context(), records.NewEditor(log), own); err != nil {
 			t.Fatal(err)
 		}

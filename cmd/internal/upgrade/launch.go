@@ -141,7 +141,7 @@ func (l *Launcher) Ended(exit handover.Exit) (again bool) {
 	if l.crashes = nil; s.Former == nil || s.Current == nil {
 		return false // as without a supervisor: the service manager decides
 	}
-	s.Turn = &turn{MemberTurn: admin.MemberTurn{Version: s.Current.Version}, Local: true}
+	s.Turn = &turn{Version: s.Current.Version, Local: true}
 	l.save(s.returned(admin.TurnFailed, fmt.Sprintf("it crashed %d times within an hour, last with %s", maxCrashes, why)))
 	return true
 }

@@ -35,7 +35,7 @@ func upgraded(t *testing.T, outcome string) machine {
 		m.write(m.store.Path(p), version)
 		return &p
 	}
-	s := state{Current: stored("new"), Former: stored("old"), Turn: &turn{MemberTurn: admin.MemberTurn{Outcome: outcome}, Changed: true}}
+	s := state{Current: stored("new"), Former: stored("old"), Turn: &turn{Outcome: outcome, Changed: true}}
 	s.Installed = s.Former.Digest
 	m.save(s)
 	return m

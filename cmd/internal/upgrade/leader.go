@@ -151,8 +151,8 @@ func (a *Agent) newDriver(kind string, p *plan, back bool) *rollout.Driver {
 	pace.Settle = 0 // the trial has taken that time
 	s := &site{Agent: a, plan: p}
 	d := &rollout.Driver{
-		Request: rollout.Request{Kind: kind, First: p.First, Force: p.Force || back, Members: []string{}},
-		Fleet:   &rollout.Fleet{Rollout: pace, Clusters: []rollout.Cluster{{Name: name}}}, Site: s, Installer: s, Out: s, InPlace: true,
+		Kind: kind, First: p.First, Force: p.Force || back, Members: []string{},
+		Fleet: &rollout.Fleet{Rollout: pace, Clusters: []rollout.Cluster{{Name: name}}}, Site: s, Installer: s, Out: s, InPlace: true,
 	}
 	for _, member := range p.Members {
 		d.Members = append(d.Members, name+"/"+member)

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/cmd/internal/upgrade/program"
 	"github.com/rootd/rootd/fsm"
 )
 
@@ -19,7 +18,7 @@ func TestOldRootctlIsReported(t *testing.T) {
 		{7, 8, 8, ""},
 	} {
 		state := &fsm.State{Settings: fsm.Settings{FeatureLevel: c.cluster}, Members: []fsm.Member{{ID: 1, Feature: uint16(c.members)}}}
-		installed := &installedRootctl{Program: program.Program{Feature: c.rootctl}}
+		installed := &installedRootctl{Feature: c.rootctl}
 		got := installed.problems(state)
 		if (len(got) == 0) != (c.want == "") || (len(got) > 0 && !strings.Contains(got[0].Text, c.want)) {
 			t.Errorf("%+v: %+v", c, got)

@@ -107,7 +107,7 @@ func (a *Agent) perform(ctx context.Context, o order, t *trial) (replaced bool) 
 	}
 	s := a.current()
 	own := s.Turn != nil && s.Turn.Operation == o.Operation && s.Turn.Changed
-	s.Turn = &turn{MemberTurn: admin.MemberTurn{Operation: o.Operation, Version: build.Current().Version}}
+	s.Turn = &turn{Operation: o.Operation, Version: build.Current().Version}
 	if !own && operation.Kind != rollout.Rollback { // the upgrade stopped before it had changed this member
 		_ = a.save(s.ended(admin.TurnReturned, ""))
 		return false
@@ -120,8 +120,8 @@ func (a *Agent) advance(ctx context.Context, o order, p *plan, t *trial) (replac
 	before, ready := a.current(), a.prepare(ctx, p)
 	next := before
 	next.Turn = &turn{
-		MemberTurn: admin.MemberTurn{Operation: o.Operation, Version: cmp.Or(ready.To.Version, p.Version), Outcome: admin.TurnTrial},
-		Local:      o.local, Changed: ready.To.Digest != ready.From.Digest, Watch: p.Watch,
+		Operation: o.Operation, Version: cmp.Or(ready.To.Version, p.Version), Outcome: admin.TurnTrial,
+		Local: o.local, Changed: ready.To.Digest != ready.From.Digest, Watch: p.Watch,
 	}
 	failed := before
 	failed.Turn = next.Turn

@@ -25,7 +25,7 @@ func TestLargestMessagesFitTheLink(t *testing.T) {
 		}},
 		"device": {Device: &deviceNews{
 			Uses: make([]vl1.Address, maxUses), RTT: 10_000, Strayed: 1,
-			placement: placement{Home: math.MaxUint16, Term: 1 << 42, Standby: math.MaxUint16, Endpoint: at, Via: at},
+			Home: math.MaxUint16, Term: 1 << 42, Standby: math.MaxUint16, Endpoint: at, Via: at,
 		}},
 	} {
 		if body, err := json.Marshal(m); err != nil || len(body) > link.MaxBody {

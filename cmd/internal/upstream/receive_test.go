@@ -11,7 +11,7 @@ import (
 func TestLookupsAllocateNothing(t *testing.T) {
 	const known, unknown = vl1.Address(0x1122334455), vl1.Address(0x5544332211)
 	at := netip.MustParseAddrPort("192.0.2.1:9993")
-	n, c := &Node{}, &config{planet: &vl1.World{ID: 7}, roots: []*foreignRoot{{Root: vl1.Root{Endpoints: []netip.AddrPort{at}}}}}
+	n, c := &Node{}, &config{planet: &vl1.World{ID: 7}, roots: []*foreignRoot{{Endpoints: []netip.AddrPort{at}}}}
 	n.config.Store(c)
 	d := &device{}
 	d.foreign.Store(true)

@@ -108,7 +108,7 @@ func TestResolvedHasNoNumberOfALimit(t *testing.T) {
 
 func TestWhichWebhooksGetAProblem(t *testing.T) {
 	hook := func(name string, subjects ...string) records.Webhook {
-		return records.Webhook{Webhook: admin.Webhook{Name: name, Subjects: subjects}}
+		return records.Webhook{Name: name, Subjects: subjects}
 	}
 	hooks := []records.Webhook{
 		hook("all", admin.Subjects()...), hook("all-of-level-5", admin.SubjectDevice, admin.SubjectMember, admin.SubjectBackup),

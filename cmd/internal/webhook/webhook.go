@@ -159,7 +159,7 @@ func (s *Service) AddWebhook(ctx context.Context, q *admin.NewWebhook) (*admin.W
 		case records.Webhooks.IsFull(tx, 0):
 			return admin.Refuse(what, fmt.Sprintf("there are %d, and no more can be added", records.Webhooks.Limit), "remove one")
 		case len(b.Hooks) == 0:
-			b.Queue = records.Queue{Told: records.Told{WaitingSince: tx.State.Time, WatchedSince: tx.State.Time}}
+			b.Queue = records.Queue{WaitingSince: tx.State.Time, WatchedSince: tx.State.Time}
 		}
 		h.Parent = records.ParentOf(ctx, tx)
 		b.Hooks = append(b.Hooks, *h)
@@ -194,7 +194,7 @@ func (s *Service) newHook(q *admin.NewWebhook) (*records.Webhook, error) {
 	if len(q.Subjects) > 0 {
 		subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !slices.Contains(q.Subjects, subject) })
 	}
-	h := &records.Webhook{Row: records.Row{Key: strings.ToLower(q.Name)}, Webhook: admin.Webhook{Name: q.Name, Host: to.Host, Subjects: subjects}}
+	h := &records.Webhook{Key: strings.ToLower(q.Name), Name: q.Name, Host: to.Host, Subjects: subjects}
 	h.OmitsProblems = !slices.Contains(subjects, admin.SubjectProblem)
 	s.seal(h, &target{URL: to.String(), Secret: q.Secret, Format: format, RetrySeconds: q.RetrySeconds})
 	return h, nil

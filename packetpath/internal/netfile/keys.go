@@ -141,10 +141,10 @@ var deviceKeys = []key[device]{
 
 // defaults returns a network without any settings.
 func defaults() *admin.Network {
-	return AsWritten(&admin.Network{NetworkSettings: admin.NetworkSettings{
+	return AsWritten(&admin.Network{
 		Broadcast: true, MTU: vl2.DefaultMTU, MulticastLimit: network.DefaultMulticastLimit, Rules: vl2.DefaultRules(),
 		CertificateWindowSeconds: uint32(network.DefaultWindow / time.Second),
-	}})
+	})
 }
 
 // usesDNS is false for a network without any DNS settings. Its file leaves them out, so they follow a DNS service that is added there.

@@ -32,7 +32,7 @@ func networkWith(t interface{ Fatal(...any) }, rules string, tests ...string) *a
 func newDevice(number byte, name string, tags ...admin.DeviceTag) *admin.Device {
 	return &admin.Device{
 		Address: vl1.Address(number), IPs: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 1, 0, number}), 24)},
-		DeviceSettings: admin.DeviceSettings{Name: name, Authorized: true, Tags: tags},
+		Name: name, Authorized: true, Tags: tags,
 	}
 }
 

@@ -308,7 +308,7 @@ func (w *Worker) queueLost(state *fsm.State, all []lost) {
 		return cmp.Or(session.Index(b.answersStandby)-session.Index(a.answersStandby), cmp.Compare(b.seen, a.seen), cmp.Compare(b.device, a.device))
 	})
 	for _, o := range all {
-		t := task{Event: recovery.Event{Kind: recovery.Stranded, Plan: o.plan, IsLate: o.isLate}, device: o.device, of: o.of, families: o.families}
+		t := task{Kind: recovery.Stranded, Plan: o.plan, IsLate: o.isLate, device: o.device, of: o.of, families: o.families}
 		t.isCounted = o.of.isLogged.Load() && !o.isLate
 		if t.isCounted {
 			o.of.count(func(r *FailoverReport) { r.Peers++ })

@@ -59,12 +59,12 @@ func (r *Repairs) add(l recovery.Lane, t task) { r.queue.Add(l, t, r.shared.Cloc
 
 // Offer implements [core.Repairer].
 func (r *Repairs) Offer(why recovery.Reason, s *session.Session, at *session.Path) {
-	r.add(recovery.Unserved, task{Event: recovery.Event{Kind: recovery.Offered, Reason: why}, device: s.ID.Address, at: at})
+	r.add(recovery.Unserved, task{Kind: recovery.Offered, Reason: why, device: s.ID.Address, at: at})
 }
 
 // Report implements [core.Repairer].
 func (r *Repairs) Report(why recovery.Reason, device vl1.Address) {
-	r.add(recovery.Prompt, task{Event: recovery.Event{Reason: why}, device: device, job: oweReset})
+	r.add(recovery.Prompt, task{Reason: why, device: device, job: oweReset})
 }
 
 // AskOthersToTake has a device called by those that may still reach it, as if its path had failed a test.
@@ -85,7 +85,7 @@ func (r *Repairs) Remind(s *session.Session) {
 		lane = min(lane, why.Rule().Lane)
 	}
 	if owed != 0 && s.Recovery.SetQueued(lane, true) {
-		r.add(lane, task{Event: recovery.Event{Kind: recovery.ResetTurn}, device: s.ID.Address})
+		r.add(lane, task{Kind: recovery.ResetTurn, device: s.ID.Address})
 	}
 }
 
@@ -97,7 +97,7 @@ func (r *Repairs) owe(why recovery.Reason, s *session.Session) {
 
 // announce has all reset that may have a direct path to a device.
 func (r *Repairs) announce(why recovery.Reason, s *session.Session) {
-	r.add(recovery.Prompt, task{Event: recovery.Event{Kind: recovery.Returned, Reason: why}, device: s.ID.Address})
+	r.add(recovery.Prompt, task{Kind: recovery.Returned, Reason: why, device: s.ID.Address})
 }
 
 // AddFailure has the devices reset that a failure concerns. member is the one that has failed, or 0.

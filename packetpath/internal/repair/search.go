@@ -167,7 +167,7 @@ func (l *Loop) carryOutSearch(d *device, o *recovery.Orders) {
 		d.of = nil
 	case o.NeedsTurn && !d.isQueued:
 		d.isQueued = true
-		l.add(d.of.lane(), task{Event: recovery.Event{Kind: recovery.CallTurn}, device: d.address})
+		l.add(d.of.lane(), task{Kind: recovery.CallTurn, device: d.address})
 	}
 }
 

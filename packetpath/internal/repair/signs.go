@@ -260,7 +260,7 @@ func (w *Worker) TakeSign(sign recovery.Sign) {
 		w.owe(recovery.FamilyBroken, s)
 	default:
 		if at := w.standbys.Path(sign.Device); at != nil {
-			w.add(recovery.Unserved, task{Event: recovery.Event{Kind: recovery.Offered, Reason: sign.Reason}, device: sign.Device, at: at})
+			w.add(recovery.Unserved, task{Kind: recovery.Offered, Reason: sign.Reason, device: sign.Device, at: at})
 		}
 	}
 }

@@ -30,7 +30,7 @@ func (n *Network) level5Side(line int, words []Word) (s Side) {
 		if w.Routed() {
 			w.hosts = n.level5Hosts(&w)
 		}
-		s.Words = append(s.Words, Mention{Word: w, Place: rules.Place{Line: line, Column: 1}})
+		s.Words = append(s.Words, Mention{Word: w, Line: line, Column: 1})
 		for _, r := range w.routes {
 			s.regions = append(s.regions, territory{r, intersect(w.hosts, setOf(r.Target))})
 		}

@@ -282,10 +282,10 @@ func (n *Network) parties(words []Word, at end) (all []party) {
 		}
 	}
 	if len(devices) > 0 {
-		all = append(all, party{condition: condition{oneOf: devices}})
+		all = append(all, party{oneOf: devices})
 	}
 	if len(services) > 0 {
-		all = append(all, party{condition: condition{all: []vl2.Rule{at.has(rootMark)}, oneOf: services}})
+		all = append(all, party{all: []vl2.Rule{at.has(rootMark)}, oneOf: services})
 	}
 	return all
 }

@@ -57,7 +57,7 @@ func statements(text string) func(yield func(int, string) bool) {
 }
 
 func mistake(line int, err error) error {
-	return &rules.Error{Place: rules.Place{Line: line, Column: 1}, Text: err.Error()}
+	return &rules.Error{Line: line, Column: 1, Text: err.Error()}
 }
 
 // Parse reads a policy as feature level 5 does, which takes any unknown word for the name of a device.

@@ -51,7 +51,7 @@ func (a *ACL) RenamedPerson(text string, tests []string, former, name string, ke
 		}
 		lines := strings.Split(lineEnds.Replace(text), "\n")
 		for _, t := range found {
-			m := Mention{Word: Word{Text: t.text}, Place: t.Place, quoted: t.literal}
+			m := Mention{Text: t.text, Place: t.Place, quoted: t.literal}
 			line := []rune(lines[t.Line-1])
 			start, end := m.span(line)
 			if keepFormer {

@@ -63,7 +63,7 @@ func endsWord(c rune) bool { return unicode.IsSpace(c) || c == ',' || c == ';' }
 func splitLine(number int, text []rune) (*line, error) {
 	l, at := new(line), 0
 	for at < len(text) {
-		t := token{Place: rules.Place{Line: number, Column: at + 1}}
+		t := token{Line: number, Column: at + 1}
 		beforeDigit := at+1 < len(text) && unicode.IsDigit(text[at+1]) // as in the name "pc #2"
 		switch c := text[at]; {
 		case unicode.IsSpace(c):

@@ -87,8 +87,8 @@ func (l *Loader) Parse(path, data string) {
 
 // lineOf returns the line of a mistake. Mistakes in flags and defaults come after all lines.
 func lineOf(where string) int {
-	if i := strings.LastIndexByte(where, ':'); i >= 0 {
-		if line, err := strconv.Atoi(where[i+1:]); err == nil {
+	if _, number, ok := strings.CutLast(where, ":"); ok {
+		if line, err := strconv.Atoi(number); err == nil {
 			return line
 		}
 	}

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/hanwen/go-fuse/v2/fs"
-	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/transport/vl1"
@@ -53,7 +52,7 @@ func serveDisk(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	server, err := fs.Mount(dir+".disk", root, &fs.Options{MountOptions: fuse.MountOptions{DirectMountStrict: true, FsName: "disk", Name: "disk"}})
+	server, err := fs.Mount(dir+".disk", root, &fs.Options{DirectMountStrict: true, FsName: "disk", Name: "disk"})
 	if err != nil {
 		t.Skip(err)
 	}

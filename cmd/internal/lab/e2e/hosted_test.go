@@ -75,7 +75,7 @@ func TestHostedController(t *testing.T) {
 	}
 
 	id := vl2.MakeNetworkID(controller.Address, 7)
-	if _, err := a.CreateNetwork(ctx, &admin.Change{ID: id, Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "old"}}); err != nil {
+	if _, err := a.CreateNetwork(ctx, &admin.Change{ID: id, Set: []string{"name"}, Name: "old"}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.CreateNetwork(ctx, &admin.Change{ID: vl2.MakeNetworkID(ds[2].id.Address, 7)}); err == nil || !strings.Contains(err.Error(), "does not begin with the address of a controller") {
@@ -85,7 +85,7 @@ func TestHostedController(t *testing.T) {
 		t.Errorf("a controller with networks was removed: %v", err)
 	}
 	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: id, Devices: []admin.DeviceChange{{
-		Address: d.id.Address, Set: []string{"authorized", "identity"}, Identity: d.id.Identity.String(), DeviceSettings: admin.DeviceSettings{Authorized: true},
+		Address: d.id.Address, Set: []string{"authorized", "identity"}, Identity: d.id.Identity.String(), Authorized: true,
 	}}}); err != nil {
 		t.Fatal(err)
 	}

@@ -124,7 +124,7 @@ func enlarge(t *testing.T, from, to string, peers, devices int) vl2.NetworkID {
 		apply(cs)
 	}
 	id := vl2.MakeNetworkID(m.View().State().Cluster.Root.Address, 0xabcdef)
-	apply(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, Set: network.NetworkName, To: network.Network{ID: id, Name: "restored"}}})
+	apply(&fsm.Network{Op: network.NetworkCreate, Set: network.NetworkName, To: network.Network{ID: id, Name: "restored"}})
 	for i := 0; i < devices; i += network.MaxDeviceChanges {
 		cs := make(network.DeviceChanges, network.MaxDeviceChanges)
 		for j := range cs {

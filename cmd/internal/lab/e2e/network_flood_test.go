@@ -23,13 +23,13 @@ func (b binaries) flooded(t *testing.T) {
 	a := admin.NewClient(m.Socket())
 	defer a.Close()
 	ctx := deadline(t)
-	n, err := a.CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})
+	n, err := a.CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, Name: "home"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	d := devices(t, 1, readPlanet(t, m), m.UDP)[0]
 	d.hello(t)
-	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}}); err != nil {
+	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, Authorized: true}}}); err != nil {
 		t.Fatal(err)
 	}
 

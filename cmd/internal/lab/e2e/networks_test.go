@@ -85,10 +85,11 @@ func TestNetwork(t *testing.T) {
 	f := newFleet(t, b.rootd())
 	m2 := f.Grow()
 	a, ctx := f.Admin(0), deadline(t)
-	n, err := a.CreateNetwork(ctx, &admin.Change{Set: []string{"name", "assign", "routes", "pools"}, NetworkSettings: admin.NetworkSettings{
+	n, err := a.CreateNetwork(ctx, &admin.Change{
+		Set:  []string{"name", "assign", "routes", "pools"},
 		Name: "home", Assign: admin.Assign{IPv4: true}, Routes: []admin.NetworkRoute{{Target: netip.MustParsePrefix("10.5.0.0/24")}},
 		Pools: []admin.AddressPool{{First: netip.MustParseAddr("10.5.0.7"), Last: netip.MustParseAddr("10.5.0.8")}},
-	}})
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +107,7 @@ func TestNetwork(t *testing.T) {
 	})
 	authorized := func(on bool, d *device) {
 		t.Helper()
-		if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: on}}}}); err != nil {
+		if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, Authorized: on}}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -156,7 +157,7 @@ func TestNetwork(t *testing.T) {
 	if out := b.ctl(t, m2, "status"); strings.Contains(out, full) {
 		t.Errorf("a problem that does not exist:\n%s", out)
 	}
-	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: 7, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}}); err != nil {
+	if _, err := a.ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: 7, Set: []string{"authorized"}, Authorized: true}}}); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "status reports that a device has no address", func() bool { return strings.Contains(b.ctl(t, m2, "status"), full) })
@@ -217,7 +218,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 	ctx := deadline(t)
 	leader := f.leader(0, "")
 	alone, second := (leader+1)%3, (leader+2)%3
-	n, err := f.Admin(leader).CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}})
+	n, err := f.Admin(leader).CreateNetwork(ctx, &admin.Change{Set: []string{"name"}, Name: "home"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -242,7 +243,7 @@ func (f *fleet) networkGoesOn(planet *vl1.World, _ *device) {
 		t.Helper()
 		d := comes(number, member)
 		eventually(t, "the device is authorized", func() bool {
-			_, err = f.Admin(member).ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, DeviceSettings: admin.DeviceSettings{Authorized: true}}}})
+			_, err = f.Admin(member).ChangeDevices(ctx, &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{{Address: d.id.Address, Set: []string{"authorized"}, Authorized: true}}})
 			return err == nil
 		})
 		eventually(t, "the member has applied the authorization", func() bool { code, _ := d.join(t, n.ID); return code == 0 })

@@ -102,14 +102,14 @@ func networkName() *object {
 	o.newChange = func(r *rand.Rand, serial int) change {
 		if last := o.lastSeen.Load().values; last[0] != none && r.IntN(2) == 0 {
 			return change{
-				request: request{api: adminAPI, method: http.MethodDelete, path: "/v1/networks/" + last[1]},
-				effect:  effect{requires: last[0], sets: values{none, none}},
+				api: adminAPI, method: http.MethodDelete, path: "/v1/networks/" + last[1],
+				requires: last[0], sets: values{none, none},
 			}
 		}
 		body := jsonObject{"set": []string{"name", "extra"}, "name": name, "extra": jsonObject{"description": unique(serial)}}
 		return change{
-			request: request{adminAPI, http.MethodPost, "/v1/networks", body, parseCreated},
-			effect:  effect{requires: none, sets: values{unique(serial), anyValue}},
+			request:  request{adminAPI, http.MethodPost, "/v1/networks", body, parseCreated},
+			requires: none, sets: values{unique(serial), anyValue},
 			creates: true,
 		}
 	}

@@ -115,8 +115,10 @@ func (s *site) changeShop() {
 	if _, err := s.Admin(0).ChangeNetwork(s.Context(), change); err != nil {
 		s.Fatal(err)
 	}
-	device := admin.DeviceChange{Address: 0x8d00000001}
-	device.Extra = json.RawMessage(`{"room":"cellar"}`)
+	device := admin.DeviceChange{
+		Address: 0x8d00000001,
+		Extra:   json.RawMessage(`{"room":"cellar"}`),
+	}
 	device.Mark(&device.Extra)
 	if _, err := s.Admin(0).ChangeDevices(s.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{device}}); err != nil {
 		s.Fatal(err)

@@ -9,7 +9,7 @@ import (
 // TestClassify gives the model short histories of an object that begins with a=0 b=0 at revision 1.
 func TestClassify(t *testing.T) {
 	write := func(client int, start, end time.Duration, a, b string, o outcome) *operation {
-		return &operation{kind: kindChange, client: client, start: start, end: end, effect: effect{sets: values{a, b}}, outcome: o}
+		return &operation{kind: kindChange, client: client, start: start, end: end, sets: values{a, b}, outcome: o}
 	}
 	see := func(k kind, at time.Duration, a, b string, revision uint64) *operation {
 		return &operation{kind: k, start: at, end: at + 1, seen: record{values{a, b}, revision}}

@@ -90,7 +90,7 @@ func newWhyLab(t *testing.T, bin, first binaries, programs ...string) *whyLab {
 }
 
 func (l *whyLab) newClient(home *internet.Home, program, ip string) *whyClient {
-	return &whyClient{Home: home, Node: zerotier.Node{On: home.Machine, Program: program, Dir: filepath.Join(l.dir, home.Name)}, ip: ip}
+	return &whyClient{Home: home, On: home.Machine, Program: program, Dir: filepath.Join(l.dir, home.Name), ip: ip}
 }
 
 func (l *whyLab) programsOf(member int) binaries {

@@ -24,7 +24,7 @@ type Probe struct {
 // AddProbes begins to expect answers at all devices. It returns the probes.
 func (t *Trial) AddProbes() (probes []*Probe) {
 	add := func(from, to *Device, every time.Duration) {
-		probes = append(probes, &Probe{Probe: judge.Probe{Every: every}, From: from, To: to})
+		probes = append(probes, &Probe{Every: every, From: from, To: to})
 	}
 	for _, d := range t.Devices {
 		switch to := t.Device(d.Pings); {
@@ -43,7 +43,7 @@ func (t *Trial) AddProbes() (probes []*Probe) {
 
 // AddCrowdProbe adds a probe for all the devices that have none of their own. Its answer is that each of them is served.
 func (t *Trial) AddCrowdProbe(every time.Duration) *Probe {
-	p := &Probe{Probe: judge.Probe{Every: every}}
+	p := &Probe{Every: every}
 	t.Change(func() { t.probes = append(t.probes, p) })
 	return p
 }

@@ -16,7 +16,7 @@ func (l *lan) rename(at *host, device vl1.Address, name string) admin.Device {
 	l.Helper()
 	client := at.adminClient()
 	defer client.Close()
-	change := admin.DeviceChange{Address: device, Set: []string{"name"}, DeviceSettings: admin.DeviceSettings{Name: name}}
+	change := admin.DeviceChange{Address: device, Set: []string{"name"}, Name: name}
 	devices, err := client.ChangeDevices(admin.WithIdempotencyKey(l.ctx, name), &admin.DeviceChanges{
 		Network: l.id, Devices: []admin.DeviceChange{change},
 	})

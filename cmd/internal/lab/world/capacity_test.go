@@ -56,7 +56,7 @@ func TestPublicNetworkHasALimit(t *testing.T) {
 	inLAN(t, 1, func(l *lan) {
 		const limit = 2
 		h := l.hosts[0]
-		l.change(&fsm.Network{Change: network.Change{Set: network.NetworkPublic, To: network.Network{ID: l.id, Public: true}}})
+		l.change(&fsm.Network{Set: network.NetworkPublic, To: network.Network{ID: l.id, Public: true}})
 		l.change(&fsm.Set{Key: "max_public_devices", Value: "2"})
 		var last *laptop
 		for range 2 * limit {

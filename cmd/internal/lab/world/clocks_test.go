@@ -195,7 +195,7 @@ func TestLowBandwidthMode(t *testing.T) {
 	long(t)
 	inPrivateNetwork(t, 3, func(l *lan) {
 		window, span := network.DefaultWindow, *worldQuiet
-		l.change(&fsm.Network{Change: network.Change{Set: network.NetworkWindow, To: network.Network{ID: l.id, Window: window}}})
+		l.change(&fsm.Network{Set: network.NetworkWindow, To: network.Network{ID: l.id, Window: window}})
 		all := l.joinAt(l.hosts[0], l.hosts[1], l.hosts[0])
 		quiet, ordinary, other := all[0], all[1], all[2]
 		quiet.mu.Lock()

@@ -104,7 +104,7 @@ func TestRoundTripsOfCommands(t *testing.T) {
 		laptop, _ := home.join(far)
 		commands := timedCommands(home.id, laptop.id.Address)
 		leader.medianTime(ctx, func(ctx context.Context, c *admin.Client) error {
-			change := &admin.Change{ID: home.id, Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "home"}}
+			change := &admin.Change{ID: home.id, Set: []string{"name"}, Name: "home"}
 			return errors.Join(errorOf(c.ChangeNetwork(ctx, change)), commands[0].earlier(ctx, c))
 		})
 		for _, h := range []*host{leader, far} {

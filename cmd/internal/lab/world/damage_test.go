@@ -68,7 +68,7 @@ func (d *damager) turnOnBackups() {
 		d.Fatal(err)
 	}
 	policy := record.Record{Collection: records.Backups.Name, Value: backup.NewPolicy([]string{recipient}).Text()}
-	d.change(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{policy}}})
+	d.change(&fsm.SetRecords{Changes: []record.Record{policy}})
 	d.until("there is an archive", time.Minute, func() bool { return datadir.HasBackups(d.hosts[0].dir) })
 }
 

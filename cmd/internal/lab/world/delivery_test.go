@@ -259,7 +259,7 @@ func (m *deliveryModel) changeFor(reason string, c fsm.Command, devices ...*lapt
 
 func (m *deliveryModel) changeNetwork(set network.Fields, to network.Network) {
 	to.ID = m.id
-	m.changeFor("network", &fsm.Network{Change: network.Change{Set: set, To: to}}, m.users...)
+	m.changeFor("network", &fsm.Network{Set: set, To: to}, m.users...)
 }
 
 func (m *deliveryModel) changeMTU() {
@@ -418,7 +418,7 @@ func TestUnknownRoutesStay(t *testing.T) {
 			d.ask(askHello, nil)
 		}
 		time.Sleep(time.Second)
-		o.change(&fsm.Network{Change: network.Change{Set: network.NetworkMTU, To: network.Network{ID: o.id, MTU: 1400}}})
+		o.change(&fsm.Network{Set: network.NetworkMTU, To: network.Network{ID: o.id, MTU: 1400}})
 		changed := time.Now()
 		o.until("all devices have the change", 8*time.Second, func() bool {
 			return !slices.ContainsFunc(o.users, func(u *laptop) bool {

@@ -222,8 +222,10 @@ func (d *disasters) some(all []*container) []*container {
 func (d *disasters) setAuthorized(at *container, address vl1.Address, authorized bool) ([]admin.Device, error) {
 	client := at.adminClient()
 	defer client.Close()
-	change := admin.DeviceChange{Address: address}
-	change.Authorized = authorized
+	change := admin.DeviceChange{
+		Address:    address,
+		Authorized: authorized,
+	}
 	change.Mark(&change.Authorized)
 	return client.ChangeDevices(d.Context(), &admin.DeviceChanges{Network: d.network, Devices: []admin.DeviceChange{change}})
 }
@@ -261,12 +263,12 @@ func (d *disasters) giveOrEnd(at *container, c *acknowledged) (err error) {
 	}
 	expires := d.begun.Add(24 * time.Hour)
 	invitation := func(key string, revoked bool) *records.Invitation {
-		return &records.Invitation{Row: records.Row{Key: key, Network: d.network}, Uses: 1, Expires: expires, Revoked: revoked}
+		return &records.Invitation{Key: key, Network: d.network, Uses: 1, Expires: expires, Revoked: revoked}
 	}
 	if d.IntN(2) == 0 || len(d.model.changes) == 0 {
 		c.what = "make token and invitation " + name
 		return edit(func(tx *records.Tx) {
-			records.APITokens.Put(tx, &records.APIToken{Row: records.Row{Key: name}, APIToken: admin.APIToken{Name: name, Expires: expires}})
+			records.APITokens.Put(tx, &records.APIToken{Key: name, Name: name, Expires: expires})
 			records.Invitations.Put(tx, invitation(name, false))
 		})
 	}

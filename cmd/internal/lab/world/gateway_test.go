@@ -159,9 +159,9 @@ func (l *lan) office() *office {
 		o.addresses[string(l.id.MAC(g.id.Address))] = o.addressOf(g)
 	}
 	route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{o.pi1.id.Address, o.pi2.id.Address}}
-	l.change(&fsm.Network{Change: network.Change{
+	l.change(&fsm.Network{
 		Set: network.NetworkGatewayRoutes, To: network.Network{ID: l.id, GatewayRoutes: []network.GatewayRoute{route}},
-	}})
+	})
 	o.dropAlso(func(_, _ netip.Addr) bool { return false })
 	time.Sleep(40 * time.Second) // each device has its standby by then
 	o.await(o.pi1, time.Second)
@@ -287,7 +287,7 @@ func TestGatewayStopsForwarding(t *testing.T) {
 }
 
 func (o *office) setRoutes(routes ...network.GatewayRoute) {
-	o.change(&fsm.Network{Change: network.Change{Set: network.NetworkGatewayRoutes, To: network.Network{ID: o.id, GatewayRoutes: routes}}})
+	o.change(&fsm.Network{Set: network.NetworkGatewayRoutes, To: network.Network{ID: o.id, GatewayRoutes: routes}})
 }
 
 func TestDevicesLeaveASpareAfterTheHoldDown(t *testing.T) {

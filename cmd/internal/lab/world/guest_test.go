@@ -89,7 +89,7 @@ func (g *guest) publish(planet *vl1.World) {
 func (g *guest) create(id vl2.NetworkID) {
 	g.Helper()
 	rules := append(slices.Repeat([]vl2.Rule{{Type: vl2.ActionAccept}}, 600), vl2.Rule{Type: vl2.ActionAccept})
-	g.change(&fsm.Network{Change: network.Change{
+	g.change(&fsm.Network{
 		Op: network.NetworkCreate,
 		Set: network.NetworkAssign | network.NetworkRoutes | network.NetworkPools | network.NetworkRules | network.NetworkServices |
 			network.NetworkDNS,
@@ -98,7 +98,7 @@ func (g *guest) create(id vl2.NetworkID) {
 			Pools:    []network.Pool{{First: netip.MustParseAddr("10.20.1.1"), Last: netip.MustParseAddr("10.20.255.254")}},
 			Services: []network.Service{{Name: "dns", Addresses: []netip.Addr{nameServer}, Names: true}}, DNSDomain: "home.zt",
 		},
-	}})
+	})
 }
 
 // arrive sets the upstream, and waits until both roots know the cluster.

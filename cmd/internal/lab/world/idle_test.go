@@ -79,7 +79,7 @@ func TestIdleGlobe(t *testing.T) {
 	inGlobe(t, 1, func(g *globe) {
 		g.connect()
 		operator := g.leader().host.adminClient()
-		office := &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: "office"}}
+		office := &admin.Change{Set: []string{"name"}, Name: "office"}
 		_, err := operator.CreateNetwork(g.Context(), office)
 		operator.Close()
 		g.must(err)

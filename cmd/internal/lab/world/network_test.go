@@ -197,13 +197,13 @@ type lan struct {
 func (w *world) lan(ctx context.Context) *lan {
 	w.Helper()
 	l := &lan{world: w, id: vl2.MakeNetworkID(w.root().Address, 1), ctx: ctx}
-	l.change(&fsm.Network{Change: network.Change{
+	l.change(&fsm.Network{
 		Op: network.NetworkCreate, Set: network.NetworkAssign | network.NetworkRoutes | network.NetworkPools,
 		To: network.Network{
 			ID: l.id, AssignV4: true, Routes: []vl2.Route{{Target: netip.MustParsePrefix("10.20.0.0/16")}},
 			Pools: []network.Pool{{First: netip.MustParseAddr("10.20.0.1"), Last: netip.MustParseAddr("10.20.255.254")}},
 		},
-	}})
+	})
 	return l
 }
 

@@ -54,7 +54,7 @@ func TestPolicyPushesOnlyWhereItMust(t *testing.T) {
 			want   []int // new tags are sent twice
 		}{
 			{"a policy", func() {
-				l.change(&fsm.Network{Change: network.Change{Op: network.NetworkSet, Set: fields, To: policy}})
+				l.change(&fsm.Network{Op: network.NetworkSet, Set: fields, To: policy})
 			}, []int{2, 2, 2, 2}},
 			{"a name that the policy has", func() { name(l.laptops[1], "nas") }, []int{0, 2, 0, 0}},
 			{"another name", func() { name(l.laptops[2], "tv") }, []int{0, 0, 1, 0}},

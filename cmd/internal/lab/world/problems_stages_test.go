@@ -159,7 +159,7 @@ func logStages() map[*problem.Kind]stage {
 		}).withoutEvent("only a leader sends events"),
 		problem.StartUnconfirmed: glimpsed(3, func(l *lan) { l.follower().restartWith(nil) }),
 		problem.RecordUnreadable: causedAlone(func(l *lan) {
-			l.change(&fsm.SetRecords{Edit: record.Edit{Changes: []record.Record{{Collection: records.LastDrill.Name, Value: `{"at": 7}`}}}})
+			l.change(&fsm.SetRecords{Changes: []record.Record{{Collection: records.LastDrill.Name, Value: `{"at": 7}`}}})
 		}),
 		problem.MemberRepairing: glimpsed(3, func(l *lan) { l.startWithAnEmptyDatabase() }),
 		problem.MemberRepaired:  caused(3, (*lan).startWithAnEmptyDatabase),
@@ -478,7 +478,7 @@ func upgradeStages() map[*problem.Kind]stage {
 func networkStages() map[*problem.Kind]stage {
 	set := func(l *lan, fields network.Fields, to network.Network) {
 		to.ID = l.id
-		l.change(&fsm.Network{Change: network.Change{Set: fields, To: to}})
+		l.change(&fsm.Network{Set: fields, To: to})
 	}
 	return map[*problem.Kind]stage{
 		problem.ControllerNotServed: causedAlone(func(l *lan) {

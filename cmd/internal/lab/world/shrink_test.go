@@ -57,7 +57,7 @@ func (r *resizing) write(ctx context.Context) {
 func (r *resizing) createNetwork(ctx context.Context, at *host, name string) error {
 	c := at.adminClient()
 	defer c.Close()
-	change := &admin.Change{Set: []string{"name"}, NetworkSettings: admin.NetworkSettings{Name: name}}
+	change := &admin.Change{Set: []string{"name"}, Name: name}
 	if _, err := c.CreateNetwork(ctx, change); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func inPrivateNetwork(t *testing.T, members int, f func(*lan)) {
 		ctx, cancel := context.WithCancel(w.Context())
 		w.closers = append(w.closers, cancel)
 		l := w.lan(ctx)
-		l.change(&fsm.Network{Change: network.Change{Set: network.NetworkWindow, To: network.Network{ID: l.id, Window: network.MinWindow}}})
+		l.change(&fsm.Network{Set: network.NetworkWindow, To: network.Network{ID: l.id, Window: network.MinWindow}})
 		f(l)
 	})
 }
@@ -238,7 +238,7 @@ func TestOutAtIdleMember(t *testing.T) {
 
 		// A new network with the same ID does not accept the devices of the old one.
 		before := in[1].certificate()
-		l.change(&fsm.Network{Change: network.Change{Op: network.NetworkDelete, To: network.Network{ID: l.id}}})
+		l.change(&fsm.Network{Op: network.NetworkDelete, To: network.Network{ID: l.id}})
 		time.Sleep(15 * time.Second)
 		l.lan(l.ctx)
 		l.changeAt(h, in[0].authorized(true))

@@ -88,9 +88,9 @@ func (tr *trial) addNodes() {
 	tr.Change(func() { tr.nodes = nodes })
 	if gateway := tr.gateway(); gateway != nil {
 		route := network.GatewayRoute{Target: behindGateways, Through: []vl1.Address{gateway.home.Address()}}
-		tr.fleet.mustChange(&fsm.Network{Change: network.Change{
+		tr.fleet.mustChange(&fsm.Network{
 			Set: network.NetworkGatewayRoutes, To: network.Network{ID: tr.fleet.network(0), GatewayRoutes: []network.GatewayRoute{route}},
-		}})
+		})
 	}
 }
 

@@ -556,7 +556,7 @@ func TestUpstreamDeviceChangesItsPlanet(t *testing.T) {
 				}
 			}
 			began := time.Now()
-			g.change(&fsm.Network{Change: network.Change{Set: network.NetworkName, To: network.Network{ID: g.adopted, Name: began.String()[:19]}}})
+			g.change(&fsm.Network{Set: network.NetworkName, To: network.Network{ID: g.adopted, Name: began.String()[:19]}})
 			g.until("a change reaches it", time.Second, func() bool { return s.configuredAfter(g.adopted, began) })
 		}
 	})

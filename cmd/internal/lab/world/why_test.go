@@ -41,7 +41,7 @@ func (l *lan) system(h *host, name string) *system {
 	l.Helper()
 	d, _ := l.join(h)
 	s := &system{laptop: d}
-	change := admin.DeviceChange{Address: d.id.Address, DeviceSettings: admin.DeviceSettings{Name: name}}
+	change := admin.DeviceChange{Address: d.id.Address, Name: name}
 	change.Mark(&change.Name)
 	changed, err := l.leader().Networks.ChangeDevices(l.ctx, &admin.DeviceChanges{Network: l.id, Devices: []admin.DeviceChange{change}})
 	if err != nil || len(changed[0].IPs) == 0 {

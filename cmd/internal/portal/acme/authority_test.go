@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/records"
-	"github.com/rootd/rootd/transport/admin"
 )
 
 func TestAskTheAuthority(t *testing.T) {
@@ -30,7 +29,7 @@ func TestAskTheAuthority(t *testing.T) {
 	}))
 	defer server.Close()
 	root := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	order := &Order{ACME: admin.ACME{Directory: server.URL + "/dir", Root: string(root)}}
+	order := &Order{Directory: server.URL + "/dir", Root: string(root)}
 	for name, want := range map[string]string{"zt.example.test": "", "192.0.2.1": addressProfile, "2001:db8::1": addressProfile} {
 		order.Name = name
 		if got, err := order.profile(t.Context()); got != want || err != nil {

@@ -25,7 +25,7 @@ func (storage) Lock(context.Context, string) error   { return nil }
 func (storage) Unlock(context.Context, string) error { return nil }
 
 func (s storage) Store(ctx context.Context, path string, value []byte) error {
-	file := &records.ACMEFile{Row: records.Row{Key: path}, Sealed: records.ACMEFiles.Seal(s.key, path, value), Modified: time.Now().UTC()}
+	file := &records.ACMEFile{Key: path, Sealed: records.ACMEFiles.Seal(s.key, path, value), Modified: time.Now().UTC()}
 	return s.records.Edit(ctx, "store a file of ACME", func(tx *records.Tx) error {
 		records.ACMEFiles.Put(tx, file)
 		return nil

@@ -52,7 +52,7 @@ func New(t T, level int, networks ...vl2.NetworkID) *Log {
 	l.Must(&fsm.Bootstrap{ID: [16]byte{1}, Name: "alice", Root: vl1.Identity{Address: 1, Key: vl1.PublicKey{1}}, Created: 1})
 	l.Must(&fsm.Set{Key: "feature_level", Value: strconv.Itoa(level)})
 	for _, id := range networks {
-		l.Must(&fsm.Network{Change: network.Change{Op: network.NetworkCreate, To: network.Network{ID: id}}})
+		l.Must(&fsm.Network{Op: network.NetworkCreate, To: network.Network{ID: id}})
 	}
 	return l
 }

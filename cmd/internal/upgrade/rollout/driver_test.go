@@ -34,10 +34,10 @@ func inSite(t *testing.T, f func(*site)) {
 func (s *site) Observe(_ context.Context, cluster string) (*rollout.Observation, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := &rollout.Observation{View: rollout.View{Cluster: cluster, Leader: cluster[:1] + "1"}, Operation: new(*s.operations[cluster])}
+	o := &rollout.Observation{Cluster: cluster, Leader: cluster[:1] + "1", Operation: new(*s.operations[cluster])}
 	for i, role := range []string{admin.RoleLeader, admin.RoleVoter, admin.RoleVoter} {
 		name := cluster[:1] + "123"[i:i+1]
-		o.Members = append(o.Members, rollout.Member{Member: admin.Member{Name: name, Role: role, Status: admin.StatusUp, Version: s.versions[name]}})
+		o.Members = append(o.Members, rollout.Member{Name: name, Role: role, Status: admin.StatusUp, Version: s.versions[name]})
 	}
 	return o, nil
 }

@@ -75,7 +75,7 @@ func StateFrom(ctx context.Context, from Source, cluster string) (*Observation, 
 		return nil, false, err
 	}
 	s := &Observation{
-		View: View{Cluster: cluster, Leader: members.Leader}, Failovers: members.Rescues, Operation: operation, Peers: status.Peers.Known,
+		Cluster: cluster, Leader: members.Leader, Failovers: members.Rescues, Operation: operation, Peers: status.Peers.Known,
 	}
 	if s.Root, err = vl1.ParseIdentity(status.Identity); err != nil {
 		return nil, false, fmt.Errorf("cluster %s: root identity: %w", cluster, err)

@@ -94,7 +94,7 @@ func FuzzParse(f *testing.F) {
 func view(name, roles string) rollout.View {
 	v := rollout.View{Cluster: name, Level: 1}
 	for i, r := range roles {
-		m := rollout.Member{Member: admin.Member{Name: fmt.Sprintf("%s%d", name, i+1), Status: "up", Role: map[rune]string{'l': "leader", 'v': "voter", 'n': "nonvoter"}[r], Epoch: 1}}
+		m := rollout.Member{Name: fmt.Sprintf("%s%d", name, i+1), Status: "up", Role: map[rune]string{'l': "leader", 'v': "voter", 'n': "nonvoter"}[r], Epoch: 1}
 		if r == 'l' {
 			v.Leader = m.Name
 		}
@@ -214,7 +214,7 @@ func TestGateComparesCodes(t *testing.T) {
 	coded := func(k *problem.Kind, subject, text string) report { return report{[]string{text}, k.If(subject, text)} }
 	english := func(text string) report { return report{texts: []string{text}} }
 	metrics := func(r report) rollout.Metrics {
-		seen := rollout.Observation{View: rollout.View{Members: []rollout.Member{{Member: admin.Member{Name: "m1"}}}}}
+		seen := rollout.Observation{Members: []rollout.Member{{Name: "m1"}}}
 		seen.AddReport("m1", true, r.texts, r.problems)
 		return seen.Metrics
 	}
@@ -249,8 +249,8 @@ func TestProblemOfTheLogBlocksATurn(t *testing.T) {
 		{problem.Problem{Text: "the log cannot be written to the disk"}, true},
 		{problem.Problem{Text: "the newest backup is 3h old"}, false},
 	} {
-		member := rollout.Member{Member: admin.Member{Name: "m1", Status: admin.StatusUp}, Problems: []problem.Problem{c.reported}}
-		seen := &rollout.Observation{View: rollout.View{Cluster: "a", Leader: "m1", Members: []rollout.Member{member}}}
+		member := rollout.Member{Name: "m1", Status: admin.StatusUp, Problems: []problem.Problem{c.reported}}
+		seen := &rollout.Observation{Cluster: "a", Leader: "m1", Members: []rollout.Member{member}}
 		why := new(rollout.Driver).Blockers([]*rollout.Observation{seen}, rollout.Turn{Cluster: "a", Member: "m1"})
 		if blocks := len(why) > 0; blocks != c.blocks {
 			t.Errorf("%+v: blockers %q", c.reported, why)

@@ -55,7 +55,7 @@ func narrowLinks() (all []situation) {
 		for _, mtu := range []int{1280, 1400, 1492} {
 			s := situation{
 				name: fmt.Sprint(way, "-", mtu), about: fmt.Sprintf("a relayed device on a link of %d bytes", mtu), run: (*world).sendLarge,
-				layout: layout{relayed: true, subject: link{mtu: mtu, ipv6: way == "ipv6", noIPv4: way == "ipv6", tcp: way == "tcp"}},
+				relayed: true, subject: link{mtu: mtu, ipv6: way == "ipv6", noIPv4: way == "ipv6", tcp: way == "tcp"},
 			}
 			all = append(all, s)
 			s.name, s.about, s.subject.noICMP = s.name+"-no-icmp", "the same without ICMP errors", true
@@ -67,7 +67,7 @@ func narrowLinks() (all []situation) {
 	for _, way := range []string{"ipv4", "ipv6"} {
 		all = append(all, situation{
 			name: "members-" + way + "-1280", about: "the way between two members loses packets above 1,280 bytes", run: (*world).sendLarge,
-			layout: layout{relayed: true, members: &memberLink{ipv6: way == "ipv6", mtu: 1280}},
+			relayed: true, members: &memberLink{ipv6: way == "ipv6", mtu: 1280},
 		})
 	}
 	return all
@@ -78,21 +78,21 @@ func addressesAndNATs() []situation {
 	strict := link{nat: internet.Strict}
 	return []situation{
 		{name: "nat", about: "two devices behind ordinary NATs", run: meet},
-		{name: "nat-strict", about: "both NATs take random ports", run: meet, layout: layout{subject: strict, partner: strict}},
-		{name: "nat-counting", about: "one NAT counts its ports", run: meet, layout: layout{subject: link{nat: internet.Counting}}},
-		{name: "nat-double", about: "an ordinary NAT behind a strict one", run: meet, layout: layout{subject: link{nat: internet.Double}}},
-		{name: "carrier-hairpin", about: "two homes behind one carrier's NAT", run: meet, layout: layout{carrier: true, hairpin: true}},
-		{name: "carrier-no-hairpin", about: "the same without a hairpin", run: meet, layout: layout{carrier: true}},
-		{name: "ipv6-to-ipv4", about: "devices of different families", run: meet, layout: layout{subject: link{ipv6: true, noIPv4: true}}},
-		{name: "second-address", about: "the planet names the server's second address", run: meet, layout: layout{secondAddress: true}},
-		{name: "office", about: "50 new devices start behind one address", run: (*world).openOffice, layout: layout{carrier: true}},
+		{name: "nat-strict", about: "both NATs take random ports", run: meet, subject: strict, partner: strict},
+		{name: "nat-counting", about: "one NAT counts its ports", run: meet, subject: link{nat: internet.Counting}},
+		{name: "nat-double", about: "an ordinary NAT behind a strict one", run: meet, subject: link{nat: internet.Double}},
+		{name: "carrier-hairpin", about: "two homes behind one carrier's NAT", run: meet, carrier: true, hairpin: true},
+		{name: "carrier-no-hairpin", about: "the same without a hairpin", run: meet, carrier: true},
+		{name: "ipv6-to-ipv4", about: "devices of different families", run: meet, subject: link{ipv6: true, noIPv4: true}},
+		{name: "second-address", about: "the planet names the server's second address", run: meet, secondAddress: true},
+		{name: "office", about: "50 new devices start behind one address", run: (*world).openOffice, carrier: true},
 		{
 			name: "many-addresses", about: "a relayed device with ten local addresses and both families", run: (*world).useManyAddresses,
-			layout: layout{relayed: true, subject: link{ipv6: true}},
+			relayed: true, subject: link{ipv6: true},
 		},
 		{
 			name: "idle", about: "a device is called after 70 s behind a NAT that forgets after 30 s", run: (*world).callIdle,
-			layout: layout{subject: link{nat: internet.Forgetful}},
+			subject: link{nat: internet.Forgetful},
 		},
 	}
 }
@@ -128,9 +128,9 @@ func tools() []situation {
 		{name: "groups-50", about: "devices listen to 50 multicast groups", run: discover(groups), layout: others},
 		{
 			name: "broadcast-300", about: "a broadcast to 300 devices, with a multicast limit above that",
-			run: discover(group("10.100.255.255")), layout: layout{hasOthers: true, crowd: 300},
+			run: discover(group("10.100.255.255")), hasOthers: true, crowd: 300,
 		},
-		{name: "devices-3000", about: "a monitor among 3,000 devices", run: (*world).monitor, layout: layout{crowd: 3000}, onlyRootd: true},
+		{name: "devices-3000", about: "a monitor among 3,000 devices", run: (*world).monitor, crowd: 3000, onlyRootd: true},
 	}
 }
 
@@ -139,12 +139,12 @@ func bulkWork() (all []situation) {
 		for _, job := range bulkJobs {
 			all = append(all, situation{
 				name: fmt.Sprint("bulk-", job.name, "-", size), about: fmt.Sprintf(job.about, size), run: job.measure,
-				layout: layout{crowd: size, hasFar: true, hasOthers: job.shutsOut}, onlyRootd: size > 100 || job.onlyRootd,
+				crowd: size, hasFar: true, hasOthers: job.shutsOut, onlyRootd: size > 100 || job.onlyRootd,
 			})
 		}
 	}
 	return append(all, situation{
 		name: "first-policy-10000", about: "10000 devices get their first policy", run: firstPolicy.measure,
-		layout: layout{crowd: 10_000, hasFar: true}, onlyRootd: true,
+		crowd: 10_000, hasFar: true, onlyRootd: true,
 	})
 }
