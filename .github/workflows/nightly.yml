@@ -38,6 +38,10 @@ jobs:
       - uses: actions/setup-go@v6 # installs the toolchain of go.mod; v5 ignores that line
         with:
           go-version-file: go.mod
+      - uses: actions/setup-node@v6
+        if: matrix.part == 'e2e'
+        with:
+          node-version: 26
       - name: Get ZeroTier's released client
         if: contains(fromJSON('["e2e", "e2e-machines", "e2e-gateways", "lab", "compare", "bulk", "release", "timed"]'), matrix.part)
         run: |
