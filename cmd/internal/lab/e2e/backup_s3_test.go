@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
@@ -57,7 +56,7 @@ type bucket struct {
 // server.
 func newBucket(t *testing.T) *bucket {
 	t.Helper()
-	b := &bucket{access: "backup", secret: "correct-horse-battery", next: unchunked(gofakes3.New(s3mem.New()).Server())}
+	b := &bucket{access: "backup", secret: "correct-horse-battery", next: gofakes3.New(s3mem.New()).Server()}
 	b.state.Store(storeWell)
 	if binary := os.Getenv("ROOTD_S3_SERVER"); binary != "" {
 		b.next = b.startServer(t, binary)
@@ -69,34 +68,6 @@ func newBucket(t *testing.T) *bucket {
 		t.Fatal(err)
 	}
 	return b
-}
-
-// unchunked removes the chunk signatures from uploaded parts, because the in-process server does not.
-func unchunked(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Has("partNumber") && strings.HasPrefix(r.Header.Get("X-Amz-Content-Sha256"), "STREAMING") {
-			var body bytes.Buffer
-			for in := bufio.NewReader(r.Body); ; {
-				var size int64
-				line, err := in.ReadString('\n')
-				if err == nil {
-					_, err = fmt.Sscanf(line, "%x;", &size)
-				}
-				if err == nil {
-					_, err = io.CopyN(&body, in, size)
-				}
-				if err != nil {
-					panic(http.ErrAbortHandler)
-				}
-				if size == 0 {
-					break
-				}
-				_, _ = in.Discard(2)
-			}
-			r.Body, r.ContentLength = io.NopCloser(&body), int64(body.Len())
-		}
-		next.ServeHTTP(w, r)
-	})
 }
 
 func (b *bucket) startServer(t *testing.T, binary string) http.Handler {
