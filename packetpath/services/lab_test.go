@@ -14,6 +14,7 @@ import (
 
 	"gvisor.dev/gvisor/pkg/buffer"
 	"gvisor.dev/gvisor/pkg/tcpip"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
 	"gvisor.dev/gvisor/pkg/tcpip/link/channel"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv4"
 	"gvisor.dev/gvisor/pkg/tcpip/network/ipv6"
@@ -198,8 +199,7 @@ func (l *lab) machine(number int, change func(*network.Device)) *machine {
 			l.Fatal(err)
 		}
 	}
-	all := netip.MustParsePrefix
-	m.stack.SetRouteTable([]tcpip.Route{{Destination: all("0.0.0.0/0"), NIC: 1}, {Destination: all("::/0"), NIC: 1}})
+	m.stack.SetRouteTable([]tcpip.Route{{Destination: header.IPv4EmptySubnet, NIC: 1}, {Destination: header.IPv6EmptySubnet, NIC: 1}})
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup

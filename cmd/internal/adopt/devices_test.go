@@ -72,7 +72,8 @@ func TestLiveDeviceKeepsItsAddress(t *testing.T) {
 func TestSettingsAreTakenOver(t *testing.T) {
 	n, err := readHome(t, "\ufeff"+`{"rules": [], "multicastLimit": 0, "certificateTimeoutWindowSize": 3600000, "relays": ["AA00000001"],
 		"authTokens": [null], "ssoEnabled": false, "rulesSource": "", "dns": []}`, nil)
-	got := fmt.Sprintf("%v %d %d %v %s%v %v", n.Set, n.MulticastLimit, n.CertificateWindowSeconds, n.Relays, []byte(n.Extra), n.Warnings, err)
+	extra := string(n.Extra) // fmt prints an empty json.RawMessage as null
+	got := fmt.Sprintf("%v %d %d %v %s%v %v", n.Set, n.MulticastLimit, n.CertificateWindowSeconds, n.Relays, extra, n.Warnings, err)
 	if want := "[broadcast certificate_window_seconds multicast_limit relays rules] 0 3600 [aa00000001] [] <nil>"; got != want {
 		t.Errorf("adopted: %s\nwant:    %s", got, want)
 	}

@@ -52,8 +52,8 @@ func edits() []edit {
 
 		// Random numbers: of math/rand, maps, select, and timers that are due at the same time.
 		begin("runtime/rand.go", "rand", "return replayOwnCounters().next()"),
-		replace("runtime/rand.go", "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(bootstrapRand())"), // threads start at any moment
-		replace("runtime/rand.go", "mp.cheaprand64 = rand()", "mp.cheaprand64 = bootstrapRand()"),
+		replace("runtime/rand.go", "mp.cheaprand = uint32(rand())", "mp.cheaprand = uint32(bootstrapRand())"),
+		replace("runtime/rand.go", "mp.cheaprand64 = rand()", "mp.cheaprand64 = bootstrapRand()"), // threads start at any moment
 		replace("runtime/select.go", "cheaprandn(", "randn("),
 		replace("runtime/time.go", "t.rand = cheaprand()", "t.rand = replayRankOf(t)"),
 		replace("runtime/time.go", "t.isChan = true", "t.isChan, t.rand = true, rand32()"),
