@@ -23,5 +23,5 @@ for shell in bash fish zsh; do "$rootctl" completion $shell >rootctl.$shell; don
 GOPROXY="file://$("${GO:-go}" env GOMODCACHE)/cache/download,$("${GO:-go}" env GOPROXY)"
 export GOPROXY
 for kind in deb rpm; do
-  GOOS='' GOARCH='' "${GO:-go}" run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.2 package --packager $kind --target "$out/" >/dev/null
+  GOOS='' GOARCH='' "${GO:-go}" run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1 package --packager $kind --target "$out/" >/dev/null
 done
