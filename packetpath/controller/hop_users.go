@@ -39,9 +39,46 @@ func hopSupportOf(system string) hopSupport {
 	return needsDirectRoutes
 }
 
+// ipv6Hop is the kind of next hop that a device can use in IPv6. Linux can add only a route via the link-local one, and macOS only via the
+// routable one. So a client that does not name its system gets neither.
+type ipv6Hop string
+
+const (
+	unknownIPv6Hop ipv6Hop = ""
+	linkLocalHop   ipv6Hop = "link-local"
+	routableHop    ipv6Hop = "routable"
+	noIPv6Hop      ipv6Hop = "none"
+)
+
+// ipv6HopOf judges a device by its last request to this member, or else by its record, which may be nil. A device keeps the first via
+// that it gets for a range, and two members may push at once. So a member that has had no request must not choose another via.
+func ipv6HopOf(s software, logged *hopUser) ipv6Hop {
+	switch {
+	case s.removal == gateway.RemovalByRange:
+		return routableHop
+	case s.removal == gateway.RemovalExact:
+		return linkLocalHop
+	case s.hopSupport != unknownSystem:
+		return noIPv6Hop
+	case logged != nil:
+		return logged.IPv6Hop
+	default:
+		return unknownIPv6Hop
+	}
+}
+
 // hopUser is the value of a record in [record.HopUsers].
 type hopUser struct {
-	Routes []heldRoute `json:"routes,omitempty"` // that the device may hold, sorted
+	Routes  []heldRoute `json:"routes,omitempty"`   // that the device may hold, sorted
+	IPv6Hop ipv6Hop     `json:"ipv6_hop,omitempty"` // from [gateway.RedirectLevel] on; members of earlier versions leave it out
+}
+
+// equal reports whether two records have the same value. nil stands for no record.
+func (u *hopUser) equal(other *hopUser) bool {
+	if u == nil || other == nil {
+		return u == other
+	}
+	return u.IPv6Hop == other.IPv6Hop && slices.Equal(u.Routes, other.Routes)
 }
 
 // heldRoute is a route that a device may hold.
@@ -91,13 +128,13 @@ func (p *routePlan) userAfter(sent *routeState) *hopUser {
 		}
 	}
 	slices.SortFunc(held, func(a, b heldRoute) int { return cmp.Or(a.Target.Compare(b.Target), a.Hop.Compare(b.Hop)) })
-	return &hopUser{Routes: slices.Compact(held)}
+	return &hopUser{Routes: slices.Compact(held), IPv6Hop: p.ipv6Hop}
 }
 
 // noteHopUser queues the record of a device that was sent routes, if the log has another one.
 func (c *Controller) noteHopUser(k deviceKey, plan *routePlan, sent *routeState) {
 	user := plan.userAfter(sent)
-	if user == nil && plan.logged == nil || user != nil && plan.logged != nil && slices.Equal(user.Routes, plan.logged.Routes) {
+	if user.equal(plan.logged) {
 		return
 	}
 	r := record.Record{Collection: record.HopUsers, Key: k.recordKey()} // without a value, it deletes the record

@@ -69,7 +69,7 @@ func (p *routePlan) lastingRoutes(direct []vl2.Route, held *routeState) []vl2.Ro
 			continue
 		}
 		routable := nexthop.Routable(p.network.ID, r.Target)
-		if p.removal == gateway.RemovalByRange || (!p.hasAsked && held.mayHoldVia(r.Target, routable)) {
+		if p.ipv6Hop == routableHop || (p.ipv6Hop == unknownIPv6Hop && held.mayHoldVia(r.Target, routable)) {
 			routes[i].Via = routable
 			routes = append(routes, vl2.Route{Target: nexthop.SubnetOf(routable)})
 		}
@@ -77,11 +77,10 @@ func (p *routePlan) lastingRoutes(direct []vl2.Route, held *routeState) []vl2.Ro
 	return routes
 }
 
-// takesIPv6Hop reports whether a device can use a next hop in IPv6. Linux can add only a route via the link-local one, and macOS only via
-// the routable one. So a client that does not name its system gets neither.
+// takesIPv6Hop reports whether a device can use a next hop in IPv6. If that is unknown, it keeps the kind of route that it holds.
 func (p *routePlan) takesIPv6Hop(target netip.Prefix, held *routeState) bool {
-	if p.hasAsked {
-		return p.removal != gateway.RemovalUnknown
+	if p.ipv6Hop != unknownIPv6Hop {
+		return p.ipv6Hop != noIPv6Hop
 	}
 	holdsHop := held.mayHoldVia(target, p.network.NextHop(target)) || held.mayHoldVia(target, nexthop.Routable(p.network.ID, target))
 	return holdsHop || !hasTarget(slices.Concat(held.routes, held.earlier), target)

@@ -124,25 +124,33 @@ func TestFormsOfLastingRoutes(t *testing.T) {
 	hop4, linkLocal := []vl2.Route{u.plan().viaHop(lan4[0].Target)}, []vl2.Route{u.plan().viaHop(lan6[0].Target)}
 	hop := nexthop.Routable(u.network.ID, lan6[0].Target)
 	routable := []vl2.Route{{Target: lan6[0].Target, Via: hop, Flags: gateway.FlagNextHop}, {Target: nexthop.SubnetOf(hop)}}
-	const old, linux, mac = gateway.RemovalUnknown, gateway.RemovalExact, gateway.RemovalByRange
+	askedAs := func(system string) software {
+		return software{removal: gateway.RemovalOn(system), hopSupport: hopSupportOf(system)}
+	}
+	old, linux, mac, notAsked := askedAs(""), askedAs("linux/x86_64"), askedAs("macos/arm64"), software{}
 	for _, c := range []struct {
 		name               string
-		hasAsked           bool
-		removal            gateway.Removal
+		software           software
+		logged             ipv6Hop
 		held, direct, want []vl2.Route
 	}{
-		{"an old client", true, old, lan4, lan4, hop4},
-		{"a Mac that may be in the LAN", true, mac, lan4, lan4, lan4},
-		{"Linux in IPv6", true, linux, lan6, lan6, linkLocal},
-		{"a Mac in IPv6", true, mac, nil, lan6, routable},
-		{"a Mac keeps its route in the LAN", true, mac, routable, routable[:1], routable},
-		{"an old client in IPv6", true, old, nil, lan6, lan6},
-		{"a Mac at a new member", false, old, routable, lan6, routable},
-		{"Linux at a new member", false, old, linkLocal, lan6, linkLocal},
-		{"an old client at a new member", false, old, lan6, lan6, lan6},
+		{"an old client", old, "", lan4, lan4, hop4},
+		{"a Mac that may be in the LAN", mac, "", lan4, lan4, lan4},
+		{"Linux in IPv6", linux, "", lan6, lan6, linkLocal},
+		{"a Mac in IPv6", mac, "", nil, lan6, routable},
+		{"a Mac keeps its route in the LAN", mac, "", routable, routable[:1], routable},
+		{"an old client in IPv6", old, "", nil, lan6, lan6},
+		{"a Mac at a new member", notAsked, "", routable, lan6, routable},
+		{"Linux at a new member", notAsked, "", linkLocal, lan6, linkLocal},
+		{"an old client at a new member", notAsked, "", lan6, lan6, lan6},
+		{"a new route for a Mac at a new member", notAsked, routableHop, nil, lan6, routable},
+		{"a new route for Linux at a new member", notAsked, linkLocalHop, nil, lan6, linkLocal},
+		{"a new route for an old client at a new member", notAsked, noIPv6Hop, nil, lan6, lan6},
+		{"a Mac whose client was old", mac, noIPv6Hop, nil, lan6, routable},
+		{"an old client that was newer", old, linkLocalHop, nil, lan6, lan6},
 	} {
 		plan := u.plan()
-		plan.hasAsked, plan.removal = c.hasAsked, c.removal
+		plan.removal, plan.ipv6Hop = c.software.removal, ipv6HopOf(c.software, &hopUser{IPv6Hop: c.logged})
 		if got := plan.lastingRoutes(c.direct, holding(c.held)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}

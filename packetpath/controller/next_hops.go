@@ -77,7 +77,7 @@ type routePlan struct {
 	isLasting         bool
 	bindings          []gateway.Binding
 	wasJustConfigured bool // by this member
-	hasAsked          bool // this member, which therefore knows its removal
+	ipv6Hop           ipv6Hop
 	removal           gateway.Removal
 	mayBeIn           func(netip.Prefix) bool // whether the device may have an address in a range
 }
@@ -98,7 +98,7 @@ func (c *Controller) planRoutes(state *fsm.State, n *network.Entry, d *network.D
 	switch support := software.hopSupport; {
 	case state.Feature() >= gateway.RedirectLevel:
 		plan.hops, plan.isLasting, plan.removal = hops, true, software.removal
-		plan.hasAsked = support != unknownSystem
+		plan.ipv6Hop = ipv6HopOf(software, plan.logged)
 		plan.wasJustConfigured = c.steady()-seen.configured.Load() < overtakesWithin
 		plan.mayBeIn = func(target netip.Prefix) bool {
 			return c.lans.mayBeIn(d.Address, gateway.SiteOf(state, d.Address), target)
