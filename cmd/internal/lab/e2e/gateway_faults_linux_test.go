@@ -542,6 +542,7 @@ func TestGatewayForIPv6(t *testing.T) {
 				t.Skip("clients before 1.14.1 get no next hop in IPv6")
 			}
 		}
+		o.members[0].await(`"system": *"macos/`, o.rootctl()+" network device show home tablet -o json")
 		for i, c := range []*container{o.printer, o.pi1, o.pi2} {
 			c.must("ip addr add fd07::%d/64 dev eth0 nodad", 1+10*i)
 		}

@@ -148,8 +148,7 @@ func (o *office) addDevice(name string, router *container, ip string, version in
 	}
 	c.must("echo %s >/run/name", name)
 	if name == o.mac {
-		c.must(`program=$(command -v zerotier-one); sed 's|linux/|macos/|' "$program" >/run/mac; chmod +x /run/mac
-			mount --bind /run/mac "$program"`)
+		playMac(c, o.clients[version])
 	}
 	c.start(o.planet)
 	return c
