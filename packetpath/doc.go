@@ -8,7 +8,7 @@
 //
 // The package itself answers and relays:
 //
-//	root.go          options, sockets, goroutines           relay.go         relays, introductions, messages of members
+//	root.go          options, sockets, goroutines           relay.go         relays, messages of members
 //	worker.go        from a datagram to its answer          relay_meter.go   whose packets are relayed
 //	attach.go        HELLO                                  express.go       relays in the kernel
 //	newcomers.go     key agreement, new identities          detour.go        packets whose usual way is in doubt
@@ -17,6 +17,7 @@
 //	planet.go        sends new planets                      moon.go          relays for devices of that planet
 //	access.go        devices that may not use the root      questions.go     questions of other roots
 //	capacity.go      keeps room for own devices             prefetch.go      loads the sessions of a batch
+//	introductions.go RENDEZVOUS, and partners
 //
 // It keeps its sessions, and watches its surroundings:
 //

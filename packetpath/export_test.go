@@ -2,10 +2,12 @@ package packetpath
 
 import (
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/packetpath/internal/core"
 	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // SweepForFailedRoot does what follows the verdict that the other root has failed.
@@ -14,4 +16,9 @@ func (r *Root) SweepForFailedRoot() { r.repairs.AddFailure(recovery.RootFailed, 
 // AssumeOtherRoot makes detours go to an endpoint, until the next round of the maintenance loop.
 func (r *Root) AssumeOtherRoot(at netip.AddrPort) {
 	r.shared.Published.Store(&core.Surroundings{Via: session.Origin{Addr: at}})
+}
+
+// PartnersAtStandby returns the partners that this member has of a peer of another one, the oldest first.
+func (r *Root) PartnersAtStandby(peer vl1.Address) []vl1.Address {
+	return slices.Collect(r.standbys.SessionOrParked(peer).EachPartner)
 }

@@ -184,6 +184,7 @@ func (m *maintenance) visit(s *session.Session) {
 	m.repairs.Visit(s)
 	m.standbys.KeepOpen(s)
 	m.standbys.Ask(s)
+	m.standbys.ShareNews(s)
 	m.handoffs.RefreshRoundTrip(s)
 	m.updatePlanet(s)
 	if m.drains && !s.Recovery.IsAwaited() {

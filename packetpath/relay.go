@@ -1,7 +1,6 @@
 package packetpath
 
 import (
-	"net/netip"
 	"sync"
 
 	"github.com/rootd/rootd/fsm/table"
@@ -183,66 +182,6 @@ func (r *Root) hasOwnPlanet(peer vl1.Address) bool {
 	return r.shared.View.State().PeerSteered(peer, &words) && words.Planet() != 0
 }
 
-// introduce sends the sender and the receiver of a relayed packet the endpoint of the other, so that they find a direct path.
-func (w *worker) introduce(source vl1.Address, d *session.Session, from session.Origin) {
-	s := w.mayIntroduce(source, d.ID.Address, from)
-	if s == nil || s == d {
-		return
-	}
-	w.repairs.Meet(s, d.ID.Address)
-	d.AddPartner(source)
-	met := w.introduceOn(s, d, session.Live(&s.V4, w.Now), session.Live(&d.V4, w.Now))
-	met = w.introduceOn(s, d, session.Live(&s.V6, w.Now), session.Live(&d.V6, w.Now)) || met
-	if met {
-		w.Inc(Introductions)
-	}
-}
-
-// introductionDue reports whether the introduction of two peers is due.
-func (w *worker) introductionDue(source, dest vl1.Address) bool {
-	interval := w.Limits.IntroductionInterval.Milliseconds()
-	return interval != 0 && w.Pairs.Stale(source, dest, w.Now, interval)
-}
-
-// mayIntroduce returns the session of the sender of a relayed packet if it may be introduced now. The packet must come from a confirmed path
-// of the sender, because a source address alone proves nothing.
-func (w *worker) mayIntroduce(source, dest vl1.Address, from session.Origin) *session.Session {
-	interval := w.Limits.IntroductionInterval.Milliseconds()
-	s := w.Sessions.Get(source)
-	if s == nil {
-		return nil
-	}
-	at := s.BestFor(from.Addr.Addr()).Load()
-	if at == nil || at.Addr.Addr() != from.Addr.Addr() {
-		return nil
-	}
-	w.root.predictor.NoticeRelay(w.Worker, s, dest)
-	if at.Addr != from.Addr || !w.Pairs.Due(source, dest, w.Now, interval) {
-		return nil
-	}
-	at.Kept.Set(w.Now)
-	if !s.Introductions.Take(w.Now, 1, w.Limits.IntroductionRate, w.Limits.IntroductionBurst) {
-		w.Inc(IntroductionsLimited)
-		w.LimitedPeer(LimitIntroductions, source)
-		return nil
-	}
-	return s
-}
-
-// introduceOn introduces s and d in one address family. Each gets the packet on its path of that family, because it will use that socket.
-// The order is random, because NATs differ in which order works.
-func (w *worker) introduceOn(s, d *session.Session, sp, dp *session.Path) bool {
-	if sp == nil || dp == nil || sp.TCP || dp.TCP || sp.Addr == dp.Addr {
-		return false
-	}
-	if w.Random.Uint64()&1 == 0 {
-		s, d, sp, dp = d, s, dp, sp
-	}
-	w.Rendezvous(s, sp, d.ID.Address, dp.Addr)
-	w.Rendezvous(d, dp, s.ID.Address, sp.Addr)
-	return true
-}
-
 // Receiver handles what other members send. Any goroutine may call it, between Begin and End.
 type Receiver struct {
 	mu sync.Mutex // locked from Begin to End
@@ -341,6 +280,8 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 		w.handoffs.MainPath(body)
 	case core.KindPartners:
 		w.partnersFromMember(body)
+	case core.KindHelloAge:
+		w.standbys.TakeHelloAge(body)
 	case core.KindDirectPaths:
 		w.directPathsFromMember(body)
 	case core.KindSigns:
@@ -392,6 +333,8 @@ func (w *worker) messageAbout(from table.MemberID, kind byte, f session.PeerFami
 			w.sendDirectPaths(from, s)
 			if kind == core.KindPartnersWanted {
 				w.repairs.NoteLeft(s, f.V6)
+			} else {
+				w.SendHelloAge(from, s)
 			}
 		}
 	case core.KindKnock:
@@ -413,53 +356,6 @@ func (w *worker) handOver(to table.MemberID, peer vl1.Address, b []byte) bool {
 	}
 	w.Inc(LinkSent)
 	return true
-}
-
-// introduceAcross introduces a peer of this member to one of another member. Each member sends the packet to its own peer, because only
-// that member gets through the NAT of the peer. The other member answers with the endpoint of its peer.
-func (w *worker) introduceAcross(source, dest vl1.Address, at table.MemberID, from session.Origin) {
-	s := w.mayIntroduce(source, dest, from)
-	if s == nil {
-		return
-	}
-	w.repairs.Meet(s, dest)
-	for _, p := range [2]*session.Path{session.Live(&s.V4, w.Now), session.Live(&s.V6, w.Now)} {
-		if p != nil && !p.TCP {
-			w.notifyIntroduce(at, core.IntroduceBack, dest, source, p.Addr)
-		}
-	}
-	w.Inc(Introductions)
-}
-
-func (w *worker) notifyIntroduce(member table.MemberID, flags byte, to, about vl1.Address, where netip.AddrPort) {
-	var space [32]byte
-	b := append(space[:0], flags)
-	b = about.Append(to.Append(b))
-	w.Notify(member, core.KindIntroduce, vl1.AppendEndpoint(b, where))
-}
-
-func (w *worker) introducedByMember(from table.MemberID, b []byte) {
-	if len(b) < 1+2*vl1.AddressLen {
-		return
-	}
-	to, about := vl1.AddressFrom(b[1:]), vl1.AddressFrom(b[6:])
-	where, _, err := vl1.DecodeEndpoint(b[11:])
-	s := w.Sessions.Get(to)
-	if err != nil || !where.IsValid() || s == nil {
-		return
-	}
-	if b[0]&core.IntroduceRoamed != 0 {
-		w.repairs.Report(recovery.PeerRoamed, to)
-	}
-	p := session.Live(s.BestFor(where.Addr()), w.Now)
-	if p == nil || p.TCP {
-		return
-	}
-	w.Rendezvous(s, p, about, where)
-	s.AddPartner(about)
-	if b[0]&core.IntroduceBack != 0 {
-		w.notifyIntroduce(from, 0, about, to, p.Addr)
-	}
 }
 
 // loopBack relays the probe of another root back to it. It is then addressed to that root, so a filter there cannot cause an accusation.
@@ -512,26 +408,5 @@ func (w *worker) checkSender(p vl1.Packet, from session.Origin) {
 func (w *worker) watchRelay(s *session.Session, at *session.Path) {
 	if w.Now-at.Heard.Load() > timing.KeepaliveOverdue {
 		w.repairs.Doubt(s, at)
-	}
-}
-
-// partnersFromMember handles a [core.KindPartners].
-func (w *worker) partnersFromMember(b []byte) {
-	if len(b) < 2*vl1.AddressLen || len(b)%vl1.AddressLen != 0 {
-		return
-	}
-	s := w.standbys.SessionOrParked(vl1.AddressFrom(b))
-	if s == nil {
-		return
-	}
-	isHere := s.Route(w.Now) != nil
-	for b = b[vl1.AddressLen:]; len(b) > 0; b = b[vl1.AddressLen:] {
-		switch partner := vl1.AddressFrom(b); {
-		case partner.Reserved(): // feature level 7 adds such an address
-		case isHere: // the list of its former member comes after its partners were reset
-			w.repairs.Meet(s, partner)
-		default:
-			s.AddPartner(partner)
-		}
 	}
 }

@@ -2,6 +2,7 @@ package packetpath_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,6 +131,31 @@ func TestSubscriptionsOfACrowdShareDatagrams(t *testing.T) {
 		}
 		if n := stats.Counters[packetpath.LinkMessages] - before; n >= 2*devices {
 			t.Errorf("%d messages, want one for each device, and some for standbys", n)
+		}
+	})
+}
+
+// A device that keeps meeting strangers has news for its standby in each visit. They must cost the standby no session.
+func TestAParkedStandbyLearnsNewPartners(t *testing.T) {
+	withParkedStandby(t, func(l *lab, c *probedClient) {
+		standby := l.nodes[1]
+		stranger := func(n int) vl1.Address {
+			other := l.syntheticClient(n, fmt.Sprintf("198.51.100.%d:40000", 1+n))
+			l.Apply(fsm.Changes{{Address: other.ID.Address, Key: other.ID.Key, HasKey: true, Member: 2, Epoch: 1, V4: other.addr}})
+			c.raw(frame(c.client, other, 0))
+			return other.ID.Address
+		}
+		want := []vl1.Address{stranger(0)}
+		c.liveWithPulse(time.Minute) // the first partner needs a list, and so the session
+		for n := 1; n < 10; n++ {
+			want = append(want, stranger(n))
+			c.liveWithPulse(6 * time.Second)
+			if !standby.hasOnlyParkedStandby() {
+				t.Fatalf("partner %d has ended the parking", n)
+			}
+		}
+		if got := standby.Root.PartnersAtStandby(c.ID.Address); !slices.Equal(got, want) {
+			t.Errorf("the standby has the partners %v, want %v", got, want)
 		}
 	})
 }

@@ -1,6 +1,9 @@
 package core
 
 import (
+	"encoding/binary"
+	"math"
+
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
@@ -49,6 +52,7 @@ type LinkSender interface {
 //	predict    see [nat.Message]
 //	doubted    addresses of another root that miss the probes of this member (package otherroots)
 //	reached    the answer: those of them that this member reaches
+//	hello      peer 5 | ms since its regular HELLO 4, for a member that may serve it next; from feature level 8 on
 //	sample     peer 5 | family | round trip in ms 2: the result of a probe; from feature level 6 on
 const (
 	KindIntroduce  byte = 1
@@ -87,12 +91,13 @@ const (
 
 	KindStandbyLongPause byte = 32
 	KindTurned           byte = 33
+	KindHelloAge         byte = 34
 )
 
 // BundleLevel is the first feature level whose members read [KindBundle].
 const BundleLevel = 7
 
-// LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause] and [KindTurned].
+// LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause], [KindTurned] and [KindHelloAge].
 const LatestKindsLevel = 8
 
 // Flags of [KindIntroduce].
@@ -121,5 +126,14 @@ func (w *Worker) SendPartners(to table.MemberID, s *session.Session) {
 	}
 	if len(b) > vl1.AddressLen {
 		w.Notify(to, KindPartners, b)
+	}
+}
+
+// SendHelloAge tells a member that may serve a peer next when the peer has sent its regular HELLO. That member would take the next one for
+// a restart, and reset the partners of the peer.
+func (w *Worker) SendHelloAge(to table.MemberID, s *session.Session) {
+	age := max(0, w.Now-s.Recovery.HelloMs())
+	if age < math.MaxUint32 && w.View.State().Feature() >= LatestKindsLevel {
+		w.Notify(to, KindHelloAge, binary.BigEndian.AppendUint32(s.ID.Address.Append(w.Message[:0]), uint32(age)))
 	}
 }

@@ -176,6 +176,25 @@ func TestPairTable(t *testing.T) {
 
 // With few pairs, the table forgets none. With many, the only effect is more introductions. A pair is due early only after eight others
 // entered its set.
+func TestPutOffAPair(t *testing.T) {
+	const interval = 30_000
+	for name, c := range map[string]struct{ wasDueAgo, pause, wantWait int64 }{
+		"a new pair":             {pause: 3_000, wantWait: 3_000},
+		"one that is due again":  {wasDueAgo: 40_000, pause: 3_000, wantWait: 3_000},
+		"one that waits already": {wasDueAgo: 10_000, pause: 3_000, wantWait: 20_000},
+		"a long pause":           {pause: 60_000, wantWait: interval},
+	} {
+		tab := NewPairTable(8)
+		if c.wasDueAgo != 0 {
+			tab.Due(1, 2, limitStart-c.wasDueAgo, interval)
+		}
+		tab.PutOff(2, 1, limitStart, interval, c.pause)
+		if tab.Stale(1, 2, limitStart+c.wantWait-1, interval) || !tab.Stale(1, 2, limitStart+c.wantWait, interval) {
+			t.Errorf("%s does not wait for %d ms", name, c.wantWait)
+		}
+	}
+}
+
 func TestPairTableUnderPressure(t *testing.T) {
 	const slots, interval = 1 << 10, 30_000
 	for _, c := range []struct{ pairs, mayForget int }{{slots / 4, 3}, {slots * 4, slots * 4}} {

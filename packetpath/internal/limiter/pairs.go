@@ -55,6 +55,15 @@ func (t *PairTable) Stale(a, b vl1.Address, now, interval int64) bool {
 	return due
 }
 
+// PutOff makes a pair that is due wait for a pause, but for no longer than the interval. It leaves any other pair as it is.
+func (t *PairTable) PutOff(a, b vl1.Address, now, interval, pause int64) {
+	set, tag := t.Set(a, b)
+	if i, old, due := set.find(tag, now, interval); due {
+		began := now - max(0, interval-pause)
+		set[i].CompareAndSwap(old, uint64(tag)<<32|uint64(uint32(began))) // if that fails, the pair stays due
+	}
+}
+
 // Forget makes a pair due.
 func (t *PairTable) Forget(a, b vl1.Address) {
 	set, tag := t.Set(a, b)

@@ -75,6 +75,9 @@ func IncarnationID(state *fsm.State, id table.MemberID) uint32 {
 	return 0
 }
 
+// MemberOfIncarnation returns the member of an [IncarnationID].
+func MemberOfIncarnation(id uint32) table.MemberID { return table.MemberID(id >> 16) }
+
 // OthersUp returns the number of other members that are up.
 func OthersUp(state *fsm.State, self table.MemberID) (n int) {
 	for i := range state.Members {

@@ -11,6 +11,9 @@ import (
 const (
 	helloDueFrom  = timing.HelloAfter - 4*timing.Second
 	helloDueUntil = timing.HelloAfter + timing.SlowTick + 3*timing.Second
+	// One HELLO may get lost, as during a failover, or may pass for the result of a call.
+	nextHelloDueFrom  = 2 * helloDueFrom
+	nextHelloDueUntil = 2 * (timing.HelloAfter + timing.KeepaliveOverdue)
 	// sameHello is the time within which one HELLO arrives from all sockets. It allows for the precision of a second.
 	sameHello = 2 * timing.Second
 )
@@ -124,7 +127,7 @@ func (r *Record) NoteHello(now int64) (hasRestarted bool) {
 	}
 	last := int64(r.hello.Swap(uint32(now/timing.Second))) * timing.Second
 	since := now - last
-	isDue := since >= helloDueFrom && since <= helloDueUntil
+	isDue := (since >= helloDueFrom && since <= helloDueUntil) || (since >= nextHelloDueFrom && since <= nextHelloDueUntil)
 	wasAway := last != 0 && since > helloDueUntil+timing.PathExpiry
 	return since >= sameHello && !isDue && !wasAway
 }

@@ -57,6 +57,8 @@ func TestWhichHelloIsARestart(t *testing.T) {
 		225 * time.Second:       false,
 		250 * time.Second:       false, // lowBandwidthMode
 		5 * time.Minute:         true,  // the regular one went to another member
+		450 * time.Second:       false, // the regular one got lost, and this is the next
+		470 * time.Second:       true,
 		time.Hour:               false, // its peers have dropped their paths to it
 	} {
 		var r Record

@@ -11,6 +11,8 @@ const (
 	// MaxPartners is the number of partners that a session remembers.
 	MaxPartners = 16
 	mostEchoes  = 6 // of one test of a path, however many packets the client loses
+	// timesTold is how often the standby gets the list after a new partner. It does not confirm the message, and one may get lost.
+	timesTold = 2
 )
 
 // Partners has the last peers that a peer was introduced to. The root must remember them, because it sees nothing of a partner that sends
@@ -19,6 +21,7 @@ const (
 type Partners struct {
 	slots    [MaxPartners]atomic.Uint64 // 0: free
 	added    atomic.Uint32              // number of additions; the next one replaces the oldest
+	untold   atomic.Int32               // how often the list must still go to the standby
 	roamedMs atomic.Int64
 
 	NAT         atomic.Value             // the state of package predict
@@ -50,15 +53,27 @@ func (s *Session) EachPartner(yield func(vl1.Address) bool) {
 }
 
 // AddPartner adds a partner to a peer, and reports whether it is new.
-func (s *Session) AddPartner(a vl1.Address) (isNew bool) {
-	p := s.PartnersOrNew()
+func (s *Session) AddPartner(a vl1.Address) (isNew bool) { return s.PartnersOrNew().Add(a) }
+
+// Add adds a partner, and reports whether it is new.
+func (p *Partners) Add(a vl1.Address) (isNew bool) {
 	for i := range p.slots {
 		if p.slots[i].Load() == uint64(a) {
 			return false
 		}
 	}
 	p.slots[(p.added.Add(1)-1)%MaxPartners].Store(uint64(a))
-	s.Stood.Set(0) // the next message to its standby is due, with the list
+	p.untold.Store(timesTold)
+	return true
+}
+
+// TakePartnerNews reports whether the list must go to the standby, and counts it as sent. Only one goroutine may call it.
+func (s *Session) TakePartnerNews() bool {
+	p := s.Partners.Load()
+	if p == nil || p.untold.Load() == 0 {
+		return false
+	}
+	p.untold.Add(-1)
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/packetpath/internal/stats"
+	"github.com/rootd/rootd/packetpath/internal/timing"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -31,6 +32,7 @@ type parkedStandby struct {
 
 	echoID        atomic.Uint64 // 0: answered
 	echoed, heard atomic.Uint32 // low bits of the ms
+	helloSecond   atomic.Uint32 // of the peer's regular HELLO
 
 	suite               vl1.Suite
 	doublings, closedAt uint8 // as in [session.Standby]
@@ -93,6 +95,7 @@ func (w *Worker) park(s *session.Session, sb *session.Standby, at *session.Path)
 	}
 	p.echoed.Store(uint32(at.Echoed.Load()))
 	p.heard.Store(uint32(at.Heard.Load()))
+	p.helloSecond.Store(uint32(s.Recovery.HelloMs() / timing.Second))
 	if w.parked.Add(p.peer, p, w.parked.max) == p {
 		w.Sessions.Remove(s)
 	}
@@ -145,6 +148,7 @@ func (r *Standbys) restoreSession(p *parkedStandby) *session.Session {
 	s := &session.Session{ID: vl1.Identity{Address: p.peer, Key: rec.Key}, Key: p.key}
 	s.TakeVersion(&rec)
 	s.Heard.Store(at.Heard.Load())
+	s.Recovery.SetHelloMs(int64(p.helloSecond.Load()) * timing.Second)
 	s.Partners.Store(p.partners)
 	s.Standby.Store(sb)
 	return s

@@ -136,6 +136,7 @@ func (w *Worker) sendToStandby(to table.MemberID, s *session.Session, at *sessio
 	s.ReadyStandby.Store(0)
 	w.NotifyAbout(to, kind, s.FamilyOf(at))
 	w.SendPartners(to, s)
+	w.SendHelloAge(to, s)
 }
 
 // Choose returns the standby of a peer, or 0, and notes the time of this choice. at may be nil.

@@ -129,8 +129,9 @@ func Limits() []Limit {
 			applies: (*outage).followsWakeOnOldLinux, adds: 6 * time.Second,
 		},
 		{
-			Name: "hello-after-failover", Situation: "a device has come to its member in a failover, or with only a keepalive",
-			Effect: "the member does not know when its regular HELLO is due. It may take that for a restart, and resets its partners once",
+			Name:      "hello-time-unknown",
+			Situation: "a device's member has restarted, or has got the device in a failover without being its standby",
+			Effect:    "the member does not know when its regular HELLO is due. It may take that for a restart, and resets its peers once",
 		},
 		{
 			Name: "link-to-leader-down", Situation: "the link between a member and the leader is down",

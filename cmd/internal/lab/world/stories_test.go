@@ -85,6 +85,20 @@ func TestEachReasonHasAStory(t *testing.T) {
 	}
 }
 
+// An expectation that no reset has a mistyped reason would always hold.
+func TestStoriesRuleOutOnlyKnownReasons(t *testing.T) {
+	reasons := storiesIn(t, "resets")
+	for name, p := range storiesIn(t, "*") {
+		for _, step := range p.Steps {
+			for _, e := range step.Expectations {
+				if e.Form == scenario.NoResetFor && reasons[e.Args.Word(0)] == nil {
+					t.Errorf("the story %s names %q, which is no reason for a reset", name, e.Args.Word(0))
+				}
+			}
+		}
+	}
+}
+
 // make stories runs all stories, but its goroutines take turns. These also run with the usual runtime, and so with the race detector.
 func TestStories(t *testing.T) {
 	plans := storiesIn(t, "faults")

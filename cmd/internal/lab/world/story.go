@@ -73,6 +73,8 @@ func (o *observedStep) check(e scenario.Expectation) error {
 		return o.checkReset(args.Word(0))
 	case scenario.NoReset:
 		return unless(len(o.result.Resets) == 0, "the resets were %v", o.result.Resets)
+	case scenario.NoResetFor:
+		return unless(o.result.Resets[args.Word(0)] == 0, "the resets were %v", o.result.Resets)
 	case scenario.MeetsLimit:
 		return o.checkLimit(args.Word(0), args.Word(1))
 	case scenario.At:

@@ -21,6 +21,7 @@ const (
 	Served       story.Form = "expect DEVICES served within TIME"
 	ResetFor     story.Form = "expect reset for REASON"
 	NoReset      story.Form = "expect no reset"
+	NoResetFor   story.Form = "expect no reset for REASON"
 	MeetsLimit   story.Form = "expect limit LIMIT over TIME"
 	At           story.Form = "expect DEVICES at SERVERS"
 	Direct       story.Form = "expect DEVICES direct to DEVICE"
@@ -39,6 +40,7 @@ func Expectations() []faults.Statement {
 		{Form: Served, About: "the same, for the pings from and to these devices, and their names"},
 		{Form: ResetFor, About: "a server sends a [reset](reachability.md#resets) for this reason"},
 		{Form: NoReset, About: "no server sends a reset"},
+		{Form: NoResetFor, About: "none sends one for this reason"},
 		{Form: MeetsLimit, About: "the judge recognizes this [limit](reachability.md#limits) in an outage that is longer"},
 		{Form: At, About: "each device relays through one of these servers"},
 		{Form: Direct, About: "each device has a direct path to that one"},
