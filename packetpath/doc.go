@@ -17,7 +17,7 @@
 //	planet.go        sends new planets                      moon.go          relays for devices of that planet
 //	access.go        devices that may not use the root      questions.go     questions of other roots
 //	capacity.go      keeps room for own devices             prefetch.go      loads the sessions of a batch
-//	introductions.go RENDEZVOUS, and partners
+//	introductions.go RENDEZVOUS, and partners               queues.go        packets that wait for newcomers.go
 //
 // It keeps its sessions, and watches its surroundings:
 //

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/pace"
 	"github.com/rootd/rootd/packetpath/internal/recovery"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
@@ -22,3 +23,6 @@ func (r *Root) AssumeOtherRoot(at netip.AddrPort) {
 func (r *Root) PartnersAtStandby(peer vl1.Address) []vl1.Address {
 	return slices.Collect(r.standbys.SessionOrParked(peer).EachPartner)
 }
+
+// LimitAdmissions makes the pacer admit at most so many devices a second, as it does on a member without spare CPU time.
+func (r *Root) LimitAdmissions(rate int) { r.shared.Pacer.Limit(pace.Admissions, rate) }

@@ -202,7 +202,7 @@ func (w *worker) toHosted(p vl1.Packet, from session.Origin) {
 			w.LimitedAt(LimitRekeys, from)
 			return
 		}
-		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
+		w.enqueue(r.known, p, from)
 		return
 	}
 	known := c != nil

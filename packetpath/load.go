@@ -48,7 +48,7 @@ func (w *worker) adjustPace(m *loadMeter) {
 		w.Pacer.Adjust(pace.Load{}, w.Now)
 		return
 	}
-	load := pace.Load{Newcomers: len(r.queues.known), AnyoneBusy: isAnyMemberBusy(w.View.State())}
+	load := pace.Load{Newcomers: len(r.known.jobs), AnyoneBusy: isAnyMemberBusy(w.View.State())}
 	var dropped, capacity uint64
 	waitingBytes := 0
 	for _, l := range w.Listeners {

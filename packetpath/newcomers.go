@@ -1,45 +1,12 @@
 package packetpath
 
 import (
-	"context"
-	"sync/atomic"
-
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// job is a packet that waits for its turn. It has a buffer of its own.
-type job struct {
-	packet vl1.Packet
-	from   session.Origin
-	atMs   int64 // when it arrived
-}
-
-// queues hold the packets that are too expensive for a reader: a key agreement takes 35 µs, the memory-hard hash of an identity 15 ms.
-// Known peers have their own queue and their own worker, so unknown peers cannot delay them. Both queues drop what does not fit.
-type queues struct {
-	known   chan job // the view has the identity: key agreement only
-	unknown chan job // the identity must be validated
-
-	overflowedMs atomic.Int64 // when unknown was last full
-}
-
-// niceness is how far a thread stands behind the readers, as in nice(1).
-type niceness int
-
-// When processors are short, peers with a session come first, then known peers without one, then unknown ones. Each step leaves a third
-// of the time. No thread is behind all others, because the garbage collector waits for each when it stops the world.
-const (
-	niceForKnown     niceness = 5
-	niceForStrangers niceness = 10
-)
-
-const (
-	knownQueue     = 65_536 // packets: all clients of a failed member may arrive at once, and some retry only after minutes
-	collisionEvery = 60_000 // ms between two collision errors for one address
-	floodedWait    = 1_000  // ms that an unknown identity waits at most while the queue overflows
-)
+const collisionEvery = 60_000 // ms between two collision errors for one address
 
 // offload queues a packet from a peer without a session. A queue worker drops the packet instead, because it already failed to admit the
 // peer.
@@ -57,7 +24,7 @@ func (w *worker) offload(p vl1.Packet, from session.Origin) {
 			w.LimitedAt(LimitRekeys, from)
 			return
 		}
-		w.queue(r.queues.known, p, from, KnownQueued, KnownDropped)
+		w.enqueue(r.known, p, from)
 		return
 	}
 	if p.Suite() != vl1.SuitePoly1305 { // only a HELLO contains the identity of its sender
@@ -69,7 +36,7 @@ func (w *worker) offload(p vl1.Packet, from session.Origin) {
 		w.LimitedAt(LimitNewIdentities, from)
 		return
 	}
-	w.queue(r.queues.unknown, p, from, NewcomersQueued, NewcomersDropped)
+	w.enqueue(r.unknown, p, from)
 }
 
 // contested reports whether p is a HELLO whose identity differs from the known one of its address.
@@ -83,56 +50,6 @@ func (w *worker) contested(p vl1.Packet) bool {
 	}
 	have, ok := w.identity(id.Address)
 	return ok && have != id
-}
-
-func (w *worker) queue(q chan<- job, p vl1.Packet, from session.Origin, queued, dropped Counter) {
-	if len(q) < cap(q) { // before the copy, so that a flood stays cheap
-		select {
-		case q <- job{append(vl1.Packet(nil), p...), from, w.Now}:
-			w.Inc(queued)
-			return
-		default:
-		}
-	}
-	w.Inc(dropped)
-	if q == w.root.queues.known {
-		w.LimitedAt(LimitRekeyQueue, from)
-	} else {
-		w.root.queues.noteOverflow(w.Now)
-		w.LimitedAt(LimitValidationQueue, from)
-	}
-}
-
-func (q *queues) noteOverflow(now int64) {
-	if q.overflowedMs.Load() != now { // in a flood, readers would fight for the cache line
-		q.overflowedMs.Store(now)
-	}
-}
-
-// isStale reports whether an unknown identity has waited too long. In a flood the queue is always full, and every answer would take as
-// long as all validations before it. A burst that fits into the queue loses nothing.
-func (q *queues) isStale(j *job, now int64) bool {
-	return now-j.atMs > floodedWait && now-q.overflowedMs.Load() <= floodedWait
-}
-
-// serveQueue handles the packets of a queue until ctx ends.
-func (w *worker) serveQueue(ctx context.Context, q <-chan job) {
-	w.queued = true
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case j := <-q:
-			w.begin()
-			w.Budget, w.arrivedMs = len(j.packet), j.atMs
-			if q == w.root.queues.unknown && w.root.queues.isStale(&j, w.Now) {
-				w.Inc(NewcomersDropped)
-			} else {
-				w.newPeer(j.packet, j.from)
-			}
-			w.end()
-		}
-	}
 }
 
 // newPeer handles a packet from a peer that had no session when the packet arrived.

@@ -94,7 +94,8 @@ type Root struct {
 	answer    func([]byte) []byte // see [Root.SetAnswers]
 	questions chan question
 
-	queues    queues
+	known     *queue
+	unknown   *queue
 	access    access
 	newPeers  *limiter.PrefixLimiter
 	rekeys    *limiter.PrefixLimiter
@@ -113,7 +114,8 @@ func New(o Options) *Root {
 		sockets: o.Sockets, tcp: o.TCP, hashing: o.Hashing, start: o.Start, silence: o.Silence, hearing: o.Hearing,
 		roots:     otherroots.New(),
 		predictor: predict.New(o.Prediction),
-		queues:    queues{known: make(chan job, knownQueue), unknown: make(chan job, o.Limits.ValidationQueue)},
+		known:     newKnownQueue(),
+		unknown:   newUnknownQueue(o.Limits.ValidationQueue),
 		newPeers:  limiter.NewPrefixLimiter(prefixSlots, o.Limits.NewcomerRate, o.Limits.NewcomerBurst),
 		rekeys:    limiter.NewPrefixLimiter(prefixSlots, o.Limits.RekeyRate, o.Limits.RekeyBurst),
 		fragments: limiter.NewPrefixLimiter(prefixSlots, fragmentRate, fragmentBurst),
@@ -219,7 +221,7 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 		w.hasher = vl1.NewHasher() // for a HELLO that claims the address of a known peer
 		wg.Go(func() {
 			lowerPriority(niceForKnown)
-			w.serveQueue(ctx, r.queues.known)
+			w.serveQueue(ctx, r.known)
 		})
 	}
 	for range max(1, r.shared.Limits.ValidationWorkers) {
@@ -227,7 +229,7 @@ func (r *Root) startWorkers(ctx context.Context, wg *sync.WaitGroup, cancel cont
 		wg.Go(func() {
 			lowerPriority(niceForStrangers)
 			w.hasher = vl1.NewHasher()
-			w.serveQueue(ctx, r.queues.unknown)
+			w.serveQueue(ctx, r.unknown)
 		})
 	}
 	if r.handoffs.HasManager() {

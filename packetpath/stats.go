@@ -36,7 +36,7 @@ type SocketStats struct {
 func (r *Root) Stats() Stats {
 	s := Stats{
 		Sessions:     r.standbys.PeersHere(),
-		KnownWaiting: len(r.queues.known), UnknownWaiting: len(r.queues.unknown),
+		KnownWaiting: len(r.known.jobs), UnknownWaiting: len(r.unknown.jobs),
 		Groups: r.groups.Subscriptions.Stats(), Refused: int(r.access.count.Load()),
 	}
 	for _, l := range r.shared.Listeners {

@@ -7,6 +7,7 @@ type Job uint8
 const (
 	Failover   Job = iota // devices of a failed member that are called
 	Reconnect             // devices of this member's last run that are called
+	Admissions            // of known devices that come by themselves, and need a key agreement
 	Resets                // single ones, and those of sweeps
 	Drain                 // handoffs of a member that drains
 	Standbys              // requests to other members to become one
@@ -40,6 +41,7 @@ type terms struct {
 var termsOf = [jobCount]terms{
 	Failover:   {urgency: rescue, usual: 2_000, highest: 100_000, savedMs: 200},
 	Reconnect:  {urgency: rescue, usual: 5_000, highest: 100_000, savedMs: 100},
+	Admissions: {urgency: rescue, usual: 2_000, highest: 200_000, savedMs: 200, burst: 1_000},
 	Resets:     {urgency: rescue, usual: 10_000, highest: 200_000, savedMs: 200},
 	Drain:      {urgency: leave, usual: 2_000, highest: 40_000, savedMs: 100},
 	Standbys:   {urgency: upkeep, usual: 2_000, highest: 8_000, savedMs: 200},

@@ -47,8 +47,9 @@ type Load struct {
 // losesAnswers reports whether answers of devices are probably lost or late at the member itself.
 func (l Load) losesAnswers() bool { return l.Loss >= 0.05 || l.Fill > 1.0/2 || l.WaitedMs >= 300 }
 
-func (l Load) hasBacklog() bool {
-	return l.Loss >= 0.01 || l.Fill > 1.0/8 || l.WaitedMs > 0 || l.Newcomers > 1_000 || l.IsLate
+// slowsDown reports whether the member has a backlog that a job would add to.
+func (l Load) slowsDown(j Job) bool {
+	return l.Loss >= 0.01 || l.Fill > 1.0/8 || l.WaitedMs > 0 || l.IsLate || (l.Newcomers > 1_000 && j != Admissions)
 }
 
 // Pacer has the budgets of all jobs of a member. The zero value is ready. Any goroutine may use it, and no method allocates.
@@ -173,7 +174,7 @@ func (p *Pacer) Adjust(load Load, now int64) {
 			mostUrgent = min(mostUrgent, termsOf[j].urgency)
 		}
 		switch {
-		case load.hasBacklog():
+		case load.slowsDown(j):
 			b.backOff(now)
 		case now-b.backedOffMs >= backOffEvery:
 			b.speed = nextSpeed(j, b, isShort && !b.isWaiting && (j.isUrgent() || !load.AnyoneBusy))

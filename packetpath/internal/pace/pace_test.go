@@ -81,6 +81,8 @@ func TestRates(t *testing.T) {
 		{name: "a high limit is used", work: map[Job]int{Drain: plenty}, job: Drain, limit: 9_000, want: 9_000},
 		{name: "moves wait for a drain", work: map[Job]int{Drain: plenty, Moves: plenty}, job: Moves, want: 20},
 		{name: "a drain waits for a failover", work: map[Job]int{Failover: plenty, Drain: plenty}, job: Drain, want: 200},
+		{name: "moves wait for admissions", work: map[Job]int{Admissions: plenty, Moves: plenty}, job: Moves, want: 20},
+		{name: "admissions do not wait", work: map[Job]int{Failover: plenty, Admissions: plenty}, job: Admissions, want: 200_000},
 		{name: "moves do not wait for upkeep", work: map[Job]int{Standbys: plenty, Moves: plenty}, job: Moves, want: 10_000},
 		{name: "upkeep spares a busy cluster", work: map[Job]int{Standbys: plenty}, isBusy: true, job: Standbys, want: 2_000},
 		{name: "a drain does not", work: map[Job]int{Drain: plenty}, isBusy: true, job: Drain, want: 40_000},
@@ -97,6 +99,14 @@ func TestRates(t *testing.T) {
 				t.Errorf("%d a second, want %d", got, tc.want)
 			}
 		})
+	}
+}
+
+func TestWaitingNewcomersSlowDownAllButTheirAdmission(t *testing.T) {
+	var p Pacer
+	p.Adjust(Load{Newcomers: 50_000}, start)
+	if admissions, resets := p.Rate(Admissions), p.Rate(Resets); admissions != 2_000 || resets != 6_000 {
+		t.Errorf("%d admissions and %d resets a second, want 2000 and 6000", admissions, resets)
 	}
 }
 

@@ -174,7 +174,7 @@ var CounterDefs = [NumCounters]CounterDef{
 	NewcomersAccepted:     {"newcomer_accepted_identities", "New identities validated and accepted."},
 	KnownQueued:           {"rekey_queued_packets", "Packets of known devices without a session, queued for key agreement."},
 	KnownLimited:          {"rekey_limited_packets", "Packets of known devices without a session, dropped by limits.rekey_rate of their network prefix."},
-	KnownDropped:          {"rekey_dropped_packets", "Packets of known devices without a session, dropped because their queue was full."},
+	KnownDropped:          {"rekey_dropped_packets", "Packets of known devices without a session, dropped because more came than the server could admit."},
 	SessionsFull:          {"sessions_full_packets", "Devices refused because peers.max_sessions was reached."},
 	Collisions:            {"identity_collision_packets", "HELLOs with an address that belongs to another identity, answered with an error."},
 	WhoisReceived:         {"whois_addresses", "Addresses requested by WHOIS."},
