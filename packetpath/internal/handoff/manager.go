@@ -28,11 +28,17 @@ const (
 	freshFor     = 5_000  // ms for which it is checked
 	behindFor    = 1_500  // ms by which this view may be behind that of another member
 
-	// A peer that has arrived is watched for half a minute, so a drain has very many. Each tick checks watchedPerTick of them, or as
-	// many as it takes to check all in watchedWithin.
+	// A peer that has arrived is watched for half a minute, so a drain has very many. A failover has as many fresh ones. Each tick checks
+	// watchedPerTick or freshPerTick of them, or as many as it takes to check all in checkedWithin.
 	watchedPerTick = 1_024
-	watchedWithin  = time.Second
+	freshPerTick   = 256
+	checkedWithin  = time.Second
 )
+
+// shareOfTick returns how many of some peers a tick checks at most.
+func shareOfTick(peers, usual int) int {
+	return min(peers, max(usual, peers/int(checkedWithin/managerTick)))
+}
 
 // Manager runs the handoffs of this member, and the measurements that precede them (measure.go). One goroutine owns it.
 type Manager struct {
@@ -151,7 +157,7 @@ func (c *Manager) work(state *fsm.State) {
 // advanceMoves runs the steps of the handoffs. If many are late, the log or the targets do not keep up, and fewer may begin.
 func (c *Manager) advanceMoves(state *fsm.State) {
 	const leastLate, lateOneIn = 64, 4
-	watched := c.watched[:min(len(c.watched), max(watchedPerTick, len(c.watched)/int(watchedWithin/managerTick)))]
+	watched := c.watched[:shareOfTick(len(c.watched), watchedPerTick)]
 	due := slices.Concat(c.moving, watched)
 	clear(watched)
 	c.moving, c.watched = nil, c.watched[len(watched):]
@@ -194,7 +200,7 @@ func (c *Manager) begin(state *fsm.State) {
 	for range len(c.w.arrivals) { // no other goroutine receives from it
 		c.wait(<-c.w.arrivals)
 	}
-	for len(c.fresh) > 0 && c.fresh[0].due <= c.w.Now {
+	for left := shareOfTick(len(c.fresh), freshPerTick); left > 0 && c.fresh[0].due <= c.w.Now; left-- {
 		s := c.fresh[0].s
 		c.fresh = c.fresh[1:]
 		coming := c.checkArrival(state, s)
