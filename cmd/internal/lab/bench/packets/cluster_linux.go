@@ -42,6 +42,8 @@ type clusterResult struct {
 
 	Recovery *swarm.Recovery `json:"recovery,omitempty"` // with -kill
 	Resets   uint64          `json:"resets,omitempty"`   // that the devices have obeyed meanwhile
+	// EndedEpochs is how often a survivor has given up its devices meanwhile.
+	EndedEpochs int `json:"ended_epochs,omitempty"`
 }
 
 // crowdRun is the turn of one cluster, or of the single member that it is compared with.
@@ -248,6 +250,10 @@ func (r crowdRun) kill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	epochsBefore, err := r.epochsOfSurvivors(ctx, victim)
+	if err != nil {
+		return err
+	}
 	r.report("killing the member at %v, which has %d devices", victim.UDP, before.Clients[victim.UDP])
 	if err := r.swarm.Fail([]netip.AddrPort{victim.UDP}, func() error { victim.Kill(); return nil }); err != nil {
 		return err
@@ -264,10 +270,29 @@ func (r crowdRun) kill(ctx context.Context) error {
 			r.result.Cluster.Recovery, r.result.Unserved = recovery, after.Unserved
 			r.result.Cluster.Resets = after.Resets - before.Resets
 			r.result.Overload = cmp.Or(r.result.Overload, swarm.Overload(after.Lag, after.Overflowed-before.Overflowed))
-			return r.refuseLateMesh()
+			epochs, err := r.epochsOfSurvivors(ctx, victim)
+			r.result.Cluster.EndedEpochs = epochs - epochsBefore
+			return errors.Join(err, r.refuseLateMesh())
 		}
 	}
 	return ctx.Err()
+}
+
+// epochsOfSurvivors returns the sum of the epochs of all members but one.
+func (r crowdRun) epochsOfSurvivors(ctx context.Context, victim *procs.Member) (sum int, err error) {
+	survivor := r.members[slices.IndexFunc(r.members, func(m *procs.Member) bool { return m != victim })]
+	a := admin.NewClient(survivor.Socket())
+	defer a.Close()
+	list, err := a.Members(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("read the epochs of the members: %w", err)
+	}
+	for _, m := range list.Members {
+		if !slices.Contains(m.Endpoints, victim.UDP) {
+			sum += int(m.Epoch)
+		}
+	}
+	return sum, nil
 }
 
 func (r crowdRun) victim(ctx context.Context, devices map[netip.AddrPort]int) (*procs.Member, error) {
@@ -314,7 +339,8 @@ func printClusters(stdout io.Writer, results []*mixResult) error {
 	fmt.Fprintln(w, "\nThe figures are those of one device, at all members together. With a standby, a device has two sessions.")
 	for _, r := range results {
 		if r.Cluster.Recovery != nil {
-			fmt.Fprintf(w, "%s, %s, after the kill: %v; %d resets\n", r.Mix, r.Server, r.Cluster.Recovery, r.Cluster.Resets)
+			fmt.Fprintf(w, "%s, %s, after the kill: %v; %d resets; the survivors ended %d epochs\n",
+				r.Mix, r.Server, r.Cluster.Recovery, r.Cluster.Resets, r.Cluster.EndedEpochs)
 		}
 	}
 	return w.Flush()
