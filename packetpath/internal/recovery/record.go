@@ -132,6 +132,16 @@ func (r *Record) NoteHello(now int64) (hasRestarted bool) {
 	return since >= sameHello && !isDue && !wasAway
 }
 
+// ReasonOfRestart returns what the peers of a client are owed if its next HELLO counts as a restart. If the time of its regular HELLO is
+// unknown, and this one is not too early to take the place of a keepalive, it is probably that. After the restart of a member, that holds
+// for all its devices. So only those count that are hubs: the resets for them are shared, and those of partners would multiply.
+func (r *Record) ReasonOfRestart(now int64) Reason {
+	if r.HelloMs() == 0 && r.SinceKeepalive(now) >= timing.Tick-timing.Jitter {
+		return HubChanged
+	}
+	return PeerRestarted
+}
+
 // hadJustCome reports whether the first keepalive after a HELLO or a call was still to come at a time. Only that shows where it relays.
 func (r *Record) hadJustCome(ms int64) bool {
 	return isJust(ms-r.HelloMs()) || isJust(r.SinceCalled(ms))

@@ -69,6 +69,29 @@ func TestWhichHelloIsARestart(t *testing.T) {
 	}
 }
 
+func TestWhoIsResetForARestart(t *testing.T) {
+	for name, c := range map[string]struct {
+		helloAgo, keepaliveAgo int64 // 0: unknown
+		want                   Reason
+	}{
+		"the regular HELLO is not due":           {helloAgo: 60_000, keepaliveAgo: 5_000, want: PeerRestarted},
+		"it may be, and a keepalive is":          {keepaliveAgo: 5_000, want: HubChanged},
+		"it may be, and keepalives go elsewhere": {want: HubChanged},
+		"it may be, but no keepalive is due yet": {keepaliveAgo: 2_000, want: PeerRestarted},
+	} {
+		var r Record
+		if c.helloAgo != 0 {
+			r.SetHelloMs(start - c.helloAgo)
+		}
+		if c.keepaliveAgo != 0 {
+			r.NoteKeepalive(false, start-c.keepaliveAgo)
+		}
+		if got := r.ReasonOfRestart(start); got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestWhichHelloOfAnArrivingClientIsKept(t *testing.T) {
 	for age, isRenewed := range map[time.Duration]bool{
 		10 * time.Second:  false, // a call has caused the new one

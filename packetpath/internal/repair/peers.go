@@ -20,6 +20,9 @@ const (
 	// busyPause is the least time between two resets of a large network for devices that have only met many others. Multicast does that to
 	// laptops, too.
 	busyPause = 30 * timing.Second
+	// devicesPerPartner is how many devices of a network may be reset for each partner that such a device has had. In a large network whose
+	// devices all meet strangers, each restart would otherwise reset all of them.
+	devicesPerPartner = 64
 )
 
 // networkReset is the next reset of all devices of a network.
@@ -30,21 +33,24 @@ type networkReset struct {
 }
 
 // pauseFor returns the least time after the last reset of a network, for the next one because of a device. It returns false if that
-// device is no reason for one.
-func pauseFor(n *network.Entry, d *network.Device, hasManyPartners bool) (pause int64, ok bool) {
+// device is no reason for one. partners is how many it has had.
+func pauseFor(n *network.Entry, d *network.Device, partners int) (pause int64, ok bool) {
 	if n.Authorized <= smallNetwork || d.Bridge || n.HasGateway(d.Address) || n.WatchOf(d) > 0 {
 		return recovery.RetryAfter, true
 	}
-	return busyPause, hasManyPartners
+	return busyPause, partners > session.MaxPartners && n.Authorized <= partners*devicesPerPartner
 }
 
-// resetPeers has all reset that may have a direct path to a client.
+// resetPeers has all reset that may have a direct path to a client. For [recovery.HubChanged], it does so only if the client is a hub.
 func (l *Loop) resetPeers(why recovery.Reason, s *session.Session) {
 	if !l.IsClient(s) {
 		return
 	}
 	l.allowIntroductions(s)
-	known := slices.Collect(s.EachPartner)
+	var known []vl1.Address
+	if why != recovery.HubChanged {
+		known = slices.Collect(s.EachPartner)
+	}
 	for _, partner := range known {
 		l.oweAtItsMember(why, partner)
 	}
@@ -53,7 +59,7 @@ func (l *Loop) resetPeers(why recovery.Reason, s *session.Session) {
 	networks := l.View.State().Networks
 	for id := range networks.Authorizing(s.ID.Address) {
 		if n, exists := networks.Network(id); exists {
-			if pause, ok := pauseFor(n, networks.DeviceOrEmpty(id, s.ID.Address), s.HasManyPartners()); ok {
+			if pause, ok := pauseFor(n, networks.DeviceOrEmpty(id, s.ID.Address), s.PartnersSoFar()); ok {
 				l.scheduleNetwork(id, pause, known)
 			}
 		}

@@ -87,8 +87,9 @@ func (w *Worker) NoteHello(s *session.Session, at *session.Path) {
 		s.Recovery.NoteCalled(w.Now) // that member may have sent it here. If not, it gets to [Worker.NoteLeft]
 	}
 	isNew := s.BestFor(at.Addr.Addr()).Load() == nil
+	why := s.Recovery.ReasonOfRestart(w.Now)
 	if s.Recovery.NoteHello(w.Now) && s.Settled() && w.TestsPaths() && (!isNew || w.wasHereBefore(s, at.IsIPv6())) {
-		w.announce(recovery.PeerRestarted, s)
+		w.announce(why, s)
 	}
 }
 
@@ -105,9 +106,9 @@ func (w *Worker) wasHereBefore(s *session.Session, v6 bool) bool {
 
 // NoteLeft handles the message that a client has come to another member by itself. It sends a HELLO to any member when it starts.
 func (w *Worker) NoteLeft(s *session.Session, v6 bool) {
-	at := s.Family(v6).Load()
+	at, why := s.Family(v6).Load(), s.Recovery.ReasonOfRestart(w.Now)
 	if at != nil && !s.Leaves(at, w.Now) && w.TestsPaths() && s.Recovery.NoteHello(w.Now) {
-		w.announce(recovery.PeerRestarted, s)
+		w.announce(why, s)
 	}
 }
 
@@ -187,7 +188,7 @@ func (w *Worker) noteRoam(s *session.Session, at *session.Path) {
 // was not in the list, and has a dead path. After more partners than the list holds, the reset of the network stands in: a device must not
 // cause resets without end.
 func (w *Worker) Meet(s *session.Session, partner vl1.Address) {
-	if s.AddPartner(partner) && s.RoamedWithin(findPartnersFor, w.Now) && !s.HasManyPartners() {
+	if s.AddPartner(partner) && s.RoamedWithin(findPartnersFor, w.Now) && s.PartnersSoFar() <= session.MaxPartners {
 		w.Report(recovery.PeerRoamed, partner)
 	}
 }

@@ -77,10 +77,12 @@ func (s *Session) TakePartnerNews() bool {
 	return true
 }
 
-// HasManyPartners reports whether the list has overflowed.
-func (s *Session) HasManyPartners() bool {
-	p := s.Partners.Load()
-	return p != nil && p.added.Load() > MaxPartners
+// PartnersSoFar returns the number of partners, with those that the list has had to drop.
+func (s *Session) PartnersSoFar() int {
+	if p := s.Partners.Load(); p != nil {
+		return int(p.added.Load())
+	}
+	return 0
 }
 
 // Roamed records that the peer has a new endpoint.

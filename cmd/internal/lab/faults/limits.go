@@ -131,7 +131,8 @@ func Limits() []Limit {
 		{
 			Name:      "hello-time-unknown",
 			Situation: "a device's member has restarted, or has got the device in a failover without being its standby",
-			Effect:    "the member does not know when its regular HELLO is due. It may take that for a restart, and resets its peers once",
+			Effect: "the member does not know when its regular HELLO is due. If the device is a hub, it takes that for a restart, and " +
+				"resets the network once. If not, it may miss a restart in these four minutes",
 		},
 		{
 			Name: "link-to-leader-down", Situation: "the link between a member and the leader is down",

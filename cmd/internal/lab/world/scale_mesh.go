@@ -20,6 +20,8 @@ const (
 	meshWatched = 30 * time.Second
 	// meshWorksAfter is the time after an event from which on new pairs must work.
 	meshWorksAfter = 10 * time.Second
+	// meshDevicesPerWrongReset allows for the few HELLOs that follow their call so late that they pass for restarts.
+	meshDevicesPerWrongReset = 10
 )
 
 // scaleMesh lets the crowd of a run at scale send requests to strangers.
@@ -27,6 +29,7 @@ type scaleMesh struct {
 	*scaleRun
 	networks map[uint64]*mesh.Network
 	hosts    []*mesh.Host // by the numbers of their homes
+	resets   map[*host]*resetCount
 
 	// These begin anew with each event.
 	tally   mesh.Tally
@@ -40,7 +43,7 @@ type meshAnswer struct {
 }
 
 func newScaleMesh(r *scaleRun) *scaleMesh {
-	return &scaleMesh{scaleRun: r, networks: map[uint64]*mesh.Network{}}
+	return &scaleMesh{scaleRun: r, networks: map[uint64]*mesh.Network{}, resets: map[*host]*resetCount{}}
 }
 
 // add makes the next home a part of the mesh.
@@ -99,15 +102,33 @@ func (m *scaleMesh) tick(number int, mayBegin bool) {
 func (m *scaleMesh) observe(name string) (end func()) {
 	began := time.Now()
 	m.tally, m.answers = mesh.Tally{FromMs: began.UnixMilli() + 1}, nil // requests of this millisecond may have begun
+	m.takeResets()
 	return func() {
 		time.Sleep(time.Until(began.Add(meshWatched + mesh.AnswerWithin)))
 		outcome := m.tally.Outcome(time.Now().UnixMilli())
 		m.printf("  %v", outcome)
 		m.printf("  %s", m.describeTimes())
+		resets := m.takeResets()
+		m.printf("  resets: %v", resets)
+		if n := resets["peer_restarted"] + resets["hub_changed"]; n > uint64(len(m.hosts)/meshDevicesPerWrongReset) {
+			m.Errorf("%s: no client has restarted, but %d were reset for that", name, n)
+		}
 		if outcome.WorkAfter == nil || time.Duration(*outcome.WorkAfter)*time.Second > meshWorksAfter {
 			m.Errorf("%s: new pairs must work after %v, but %v", name, meshWorksAfter, outcome)
 		}
 	}
+}
+
+// takeResets returns the resets since its last call, by reason.
+func (m *scaleMesh) takeResets() map[string]uint64 {
+	resets := map[string]uint64{}
+	for _, h := range m.allHosts() {
+		if m.resets[h] == nil {
+			m.resets[h] = &resetCount{}
+		}
+		m.resets[h].take(h.running(), resets)
+	}
+	return resets
 }
 
 // describeTimes compares the times of the answered requests with the best that the distances allow.
