@@ -46,8 +46,8 @@ type job struct {
 
 // queue holds jobs. Only floodedMs changes.
 type queue struct {
-	jobs        chan job
-	longestWait int64 // ms. A job that has waited for longer shows a flood, as a full queue does
+	jobs        chan *job // pointers, because the channel has its full size from the start
+	longestWait int64     // ms. A job that has waited for longer shows a flood, as a full queue does
 	isPaced     bool
 
 	queued, dropped Counter
@@ -60,7 +60,7 @@ type queue struct {
 // follows it in other goroutines, so the pacer decides how many are admitted.
 func newKnownQueue() *queue {
 	return &queue{
-		jobs: make(chan job, knownQueue), longestWait: timing.Tick, isPaced: true,
+		jobs: make(chan *job, knownQueue), longestWait: timing.Tick, isPaced: true,
 		queued: KnownQueued, dropped: KnownDropped, limit: LimitRekeyQueue,
 	}
 }
@@ -68,7 +68,7 @@ func newKnownQueue() *queue {
 // newUnknownQueue returns the queue for identities that must be validated. The operator sets its length, and with that the longest wait.
 func newUnknownQueue(length int) *queue {
 	return &queue{
-		jobs: make(chan job, length), longestWait: math.MaxInt64,
+		jobs: make(chan *job, length), longestWait: math.MaxInt64,
 		queued: NewcomersQueued, dropped: NewcomersDropped, limit: LimitValidationQueue,
 	}
 }
@@ -76,7 +76,7 @@ func newUnknownQueue(length int) *queue {
 func (w *worker) enqueue(q *queue, p vl1.Packet, from session.Origin) {
 	if len(q.jobs) < cap(q.jobs) { // before the copy, so that a flood stays cheap
 		select {
-		case q.jobs <- job{append(vl1.Packet(nil), p...), from, w.Now}:
+		case q.jobs <- &job{append(vl1.Packet(nil), p...), from, w.Now}:
 			w.Inc(q.queued)
 			return
 		default:
@@ -109,7 +109,7 @@ func (w *worker) serveQueue(ctx context.Context, q *queue) {
 			return
 		case j := <-q.jobs:
 			w.begin()
-			if w.awaitTurn(ctx, q, &j) {
+			if w.awaitTurn(ctx, q, j) {
 				w.Budget, w.arrivedMs = len(j.packet), j.atMs
 				w.newPeer(j.packet, j.from)
 			} else {
