@@ -126,6 +126,9 @@ func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found
 
 // local looks up a name that is relative to the domain.
 func (z *zone) local(set *network.Set, ix *index, rel string, kind uint16) found {
+	if f := z.challenge(rel, ix.domain, kind); f.exists {
+		return f
+	}
 	f := z.own(set, ix, rel, kind)
 	if f.exists || !ix.wildcards {
 		return f

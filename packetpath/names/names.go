@@ -10,6 +10,7 @@
 //	records.go  the operator's additional records
 //	check.go    refuses records that would not be answered as they were meant
 //	reverse.go  reverse lookups
+//	owners.go   which device a name belongs to, and the challenges that prove it
 //	limits.go   limits per device
 package names
 
@@ -44,6 +45,8 @@ type Names struct {
 	clients     [clients]client
 	forwards    atomic.Int32 // in progress
 	connections atomic.Int32
+
+	challenges Challenges // nil: none
 
 	mu    sync.Mutex
 	zones map[vl2.NetworkID]*zone
