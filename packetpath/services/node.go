@@ -165,6 +165,9 @@ func (n *node) update(e *network.Entry, level uint16) {
 		s := &e.Services[i]
 		for _, ip := range n.addressesOf(e.Network, s) {
 			c.owned[ip] = true
+			if n.Web != nil && HasWeb(s) {
+				c.wanted[webSocket(s, ip)] = true
+			}
 			for _, w := range socketsOf(s, ip) {
 				c.wanted[w] = true
 			}

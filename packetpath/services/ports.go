@@ -23,7 +23,7 @@ const dnsPort = 53
 type socket struct {
 	service  string
 	at       netip.Addr
-	protocol uint8 // 0: DNS, on both TCP and UDP
+	protocol uint8 // 0: DNS, on both TCP and UDP, or a [webSocket]
 	port     uint16
 }
 
@@ -43,6 +43,9 @@ func socketsOf(s *network.Service, ip netip.Addr) (all []socket) {
 
 // listen opens a socket and starts its handler.
 func (n *node) listen(s socket) (err error) {
+	if s.isWeb() {
+		return n.listenWeb(s)
+	}
 	at := tcpip.FullAddress{NIC: nic, Addr: s.at, Port: s.port}
 	var pc *gonet.UDPConn
 	if s.protocol != network.TCP {

@@ -12,6 +12,7 @@
 //	ports.go     the sockets in that stack
 //	announce.go  unsolicited ARP answers and neighbour advertisements for Android
 //	hops.go      answers for the virtual next hops of routes; probes.go tests their gateways
+//	web.go       the socket for HTTP at a DNS service
 //	stats.go     counters
 //
 // While no network has a service or a gateway, the package only checks the log once a second.
@@ -40,13 +41,14 @@ import (
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Options of [Services]. Names and Forwarder are optional.
+// Options of [Services]. Names, Web and Forwarder are optional.
 type Options struct {
 	Self       vl1.Identity
 	Member     table.MemberID
 	View       *fsm.View
 	Controller Controller
 	Names      Names
+	Web        Web
 	Forwarder  Forwarder
 	Log        *slog.Logger
 }
