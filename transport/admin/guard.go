@@ -119,6 +119,8 @@ func networksOf(q any) (named []vl2.NetworkID, ok bool) {
 		named = append(named, q.Network)
 	case *WhyQuery:
 		named = append(named, q.Network)
+	case *CertificatesQuery:
+		named = append(named, q.Network)
 	case *EnforcementQuery:
 		named = append(named, q.Network)
 	case *DeviceChanges:

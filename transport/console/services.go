@@ -14,10 +14,7 @@ func networkServices() *page {
 	return &page{
 		path: "/networks/{id}/services", template: "services.html", tab: "/networks",
 		manual: "services.md",
-		show: func(q *request) (any, error) {
-			n, err := q.network()
-			return &networkData{Network: n, Part: "services"}, err
-		},
+		show:   showServices,
 		do: map[string]action{
 			"add": {networks, inNetwork(addService)}, "remove": {networks, inNetwork(removeService)},
 			"save": {networks, saveNames}, "tags": {networks, saveServiceTags},

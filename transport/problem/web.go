@@ -22,6 +22,21 @@ var (
 	})
 )
 
+// Problems of the certificates of devices.
+var (
+	ChallengePortClosed = declare(Kind{
+		Code: "challenge-port-closed", Severity: Warning, Title: "A server cannot answer the challenges for certificates",
+		Fix:  "Stop the program that uses port 53, or set certificates.listen.",
+		Page: "certificates.md#delegate-the-domain", Local: true,
+	})
+	// CertificatesUnavailable has the domain as its subject.
+	CertificatesUnavailable = declare(Kind{
+		Code: "certificates-unavailable", Severity: Warning, Title: "Devices may get no certificates",
+		Fix:  "rootctl network certificate show NETWORK prints the public DNS records to create, and checks them again.",
+		Page: "certificates.md#delegate-the-domain", Local: true, PartOf: []*Kind{ChallengePortClosed},
+	})
+)
+
 // Problems of webhooks. Their subject is the name of the webhook.
 var (
 	WebhookFailing = declare(Kind{

@@ -39,6 +39,7 @@ type answers struct {
 	secondCluster
 	pages
 	admissions
+	admin.DeviceCertificates
 	m *member
 }
 
@@ -122,7 +123,7 @@ var _ interface {
 func (m *member) answers() answers {
 	return answers{
 		m.cluster, m.steering, m.backups, m.restores, m.networks.Admin(), m.networks, m.copies, m.geo, m.upstream, m.webhooks, m.fleet,
-		m.portal.Load(), m.portal.Load().Admission, m,
+		m.portal.Load(), m.portal.Load().Admission, m.challenges, m,
 	}
 }
 

@@ -61,6 +61,8 @@ type Config struct {
 	Upgrade   UpgradeConfig   `section:"upgrade" help:"Programs that come by rootctl upgrade."`
 	Planet    PlanetConfig    `section:"planet" help:"Used once, when the data directory is created."`
 
+	Certificates CertificatesConfig `section:"certificates" help:"The public DNS server for the certificates of devices. It is off until rootctl network certificate on."`
+
 	Join    enroll.JoinConfig    `section:"join" help:"With an empty data directory, rootd joins a cluster in place of founding a root."`
 	Restore enroll.RestoreConfig `section:"restore" help:"With an empty data directory, rootd restores a lost cluster."`
 }
@@ -92,6 +94,11 @@ type FrontendsConfig struct {
 type PagesConfig struct {
 	Proxy netip.AddrPort `key:"proxy" help:"TCP address without TLS, such as 127.0.0.1:9998, for a web server in front of the portal. Its X-Forwarded-For is believed. Empty: none."`
 	Check bool           `key:"check" default:"true" help:"Test the portal as a device would, for rootctl status and invitations."`
+}
+
+// CertificatesConfig is the section [certificates].
+type CertificatesConfig struct {
+	Listen []netip.AddrPort `key:"listen" help:"UDP and TCP addresses. Empty: port 53 at the addresses of endpoints, or behind a NAT at those of the network interfaces."`
 }
 
 // ConsoleConfig configures the web console.

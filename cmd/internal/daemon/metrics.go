@@ -229,6 +229,7 @@ func memberMetrics() metrics {
 	prop("proposer_deferred_total", counter, "Endpoint changes delayed because they followed too soon after the last one.", func(s *replica.ProposerMetrics) float64 { return float64(s.Deferred) })
 	operationMetrics(&all)
 	pagesMetrics(&all)
+	challengeMetrics(&all)
 	upstreamMetrics(&all)
 	clusterMetrics(&all)
 	networkMetrics(&all)

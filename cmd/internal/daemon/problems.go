@@ -47,7 +47,7 @@ func (m *member) otherProblems() []problem.Problem {
 		m.forwards.ListProblems(),
 		m.fleet.ListProblems(), m.portal.Load().ListProblems(), m.webhooks.ListProblems(), m.unreadable.ListProblems(state),
 		m.limitProblems(), m.upstream.ListProblems(), m.moonProblems(), m.returns.ListProblems(), m.cfg.Restore.ListProblems(),
-		m.startProblems, express,
+		m.challenges.ListProblems(), m.startProblems, express,
 	)
 	if m.upgrades != nil {
 		all = append(all, m.upgrades.ListProblems()...)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/challenge"
 	"github.com/rootd/rootd/cmd/internal/changes"
 	"github.com/rootd/rootd/cmd/internal/enroll"
 	"github.com/rootd/rootd/cmd/internal/geodb"
@@ -114,6 +115,8 @@ type member struct {
 	logins   *console.Logins
 	rates    packetpath.Rates
 	upgrades *upgrade.Agent // nil: this process cannot be replaced
+
+	challenges *challenge.Service
 
 	portal atomic.Pointer[portal.Portal] // the relay and the console accept connections before it is there
 
@@ -412,8 +415,10 @@ func (m *member) wire() error {
 	m.names = names.New(c.View(), m.log)
 	m.networks.SetNames(m.names)
 	m.networks.SetForwards(m.forwards, uint16(c.ID()))
+	m.challenges = m.newChallenges()
+	m.names.SetChallenges(m.challenges)
 	m.services = services.New(services.Options{
-		Member: c.ID(), Self: m.dir.Identity.Identity, View: c.View(), Controller: m.networks,
+		Member: c.ID(), Self: m.dir.Identity.Identity, View: c.View(), Controller: m.networks, Web: m.challenges,
 		Names: m.names, Forwarder: m.forwards, Log: m.log,
 	})
 	m.root.SetServices(m.services)

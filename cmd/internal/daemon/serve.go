@@ -136,6 +136,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	g.Go(m.onceServing(serving, m.returns.Run))
 	g.Go(m.onceServing(serving, func(ctx context.Context) error { return m.returns.NoteRestoreSettings(ctx, m.cfg.Restore) }))
 	g.Go(m.onceServing(serving, m.webhooks.Run))
+	g.Go(m.onceServing(serving, m.challenges.Run))
 	g.Go(func() error { return m.restores.Run(serving) })
 	confirmed := make(chan struct{})
 	g.Go(m.onceServing(serving, func(ctx context.Context) error {

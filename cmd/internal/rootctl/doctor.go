@@ -61,6 +61,7 @@ func (e *env) doctor(ctx context.Context, args, ignore []string) (*doctor.Report
 	isMember := e.address != "" || e.socket != "" || !errors.Is(err, fs.ErrNotExist)
 	if isMember {
 		o.Member = e.rootd()
+		e.checkDelegations(ctx)
 	} else {
 		o.Machine.Client = doctor.ClientHome()
 	}

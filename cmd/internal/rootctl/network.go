@@ -22,7 +22,7 @@ func newNetwork(e *env) *cobra.Command {
 		newNetworkAdopt(e), newNetworkController(e),
 		newNetworkExport(e), e.restricting(newNetworkApply(e)), newNetworkDevice(e),
 		newNetworkInvite(e), newNetworkInvitation(e), newNetworkMove(e),
-		newNetworkWhy(e),
+		newNetworkWhy(e), newNetworkCertificate(e),
 		e.changingBelow(newNetworkRules(e), "set"),
 		e.changingBelow(newNetworkService(e), "add", "set", "remove"),
 		e.changingBelow(newNetworkRecord(e), "add", "remove"),

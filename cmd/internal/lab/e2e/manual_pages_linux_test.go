@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/oauth2-proxy/mockoidc"
@@ -106,6 +107,16 @@ var scenarios = map[string]scenario{
 				before: "rootctl network device authorize home 8a1b2c3d4e; rootctl network device name home 8a1b2c3d4e laptop",
 			},
 		}},
+		{"docs/certificates.md", []step{
+			{at: "sudo rootctl network certificate show", fails: true}, // nothing is delegated here
+			{at: "sudo rootctl network certificate show", fails: true},
+			{
+				at:     "sudo rootctl network certificate allow",
+				before: "rootctl network device authorize home 77aa00dd01; rootctl network device name home 77aa00dd01 nas",
+				after:  func(r *reader) { r.machines[r.on].run(r.T, "rootctl", "network", "certificate", "off", "home") },
+			},
+		}},
+		{"docs/home.md", slices.Repeat([]step{{at: "sudo rootctl", not: "needs a router and the public DNS: TestServerAtHome types it"}}, 8)},
 		{"docs/network-files.md", []step{
 			{at: "# office.toml", save: "/release/office.toml", before: "rootctl network delete office --yes || true"},
 			{at: "sudo rootctl network apply office.toml --prune", fails: true},

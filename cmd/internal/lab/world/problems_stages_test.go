@@ -565,6 +565,8 @@ func webStages() map[*problem.Kind]stage {
 			file := l.writeFile(filepath.Join(l.memory(), "console.pem"), l.expiredCertificate())
 			l.hosts[0].restartWith(func(m *incarnation) { m.cfg.Console.Certificate, m.cfg.Console.Key = file, file })
 		}),
+		problem.ChallengePortClosed:     testedIn("cmd/internal/challenge", "TestPortFollowsTheLog"),
+		problem.CertificatesUnavailable: testedIn("cmd/internal/challenge", "TestDelegation"),
 		// The event that these fail to take is about the backups, which are off.
 		problem.WebhookFailing:  causedAlone(func(l *lan) { l.addWebhook("broken.example") }),
 		problem.WebhookDisabled: causedAlone(func(l *lan) { l.addWebhook("gone.example") }),
