@@ -13,8 +13,8 @@ import (
 // After a failover, a standby needs two facts about a peer that the log does not have: its partners, and the time of its regular HELLO.
 // It gets both with each request, and again when they change. Such news leave a standby parked.
 
-// ShareNews sends the news about a peer to its standby, if that is ready. Each goes out in two visits, because it is not confirmed. The link
-// packs the messages of one tick into few datagrams.
+// ShareNews sends the news about a peer to its standby, if that is ready. The link packs the messages of one tick into few datagrams. The
+// time of a HELLO is not repeated: if it gets lost, the standby can still tell the next HELLO by the time before.
 func (w *Worker) ShareNews(s *session.Session) {
 	ready := s.ReadyStandby.Load()
 	if ready == 0 {
@@ -24,7 +24,7 @@ func (w *Worker) ShareNews(s *session.Session) {
 	if s.TakePartnerNews() {
 		w.SendPartners(to, s)
 	}
-	if w.Now-s.Recovery.HelloMs() <= 2*core.VisitEvery {
+	if w.Now-s.Recovery.HelloMs() <= core.VisitEvery+timing.Second { // the time is rounded down to a second
 		w.SendHelloAge(to, s)
 	}
 }
