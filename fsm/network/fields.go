@@ -74,6 +74,8 @@ const (
 	_ // the number of PublicBy, which only the log sets
 	_ // the same for Hops
 	NetworkWatches
+	NetworkSuffixResolvers
+	NetworkSharedDomain
 )
 
 // Fields of a device that operators set.
@@ -226,6 +228,14 @@ var networkFields = []field[Network]{
 	{0, AuthorsLevel, func(w *wire, n *Network) { w.text(&n.PublicBy) }, hiddenNetworkField},
 	{0, NextHopLevel, func(w *wire, n *Network) { list(w, &n.Hops, (*wire).hop) }, hiddenNetworkField},
 	{NetworkWatches, InventoryLevel, func(w *wire, n *Network) { list(w, &n.Watches, (*wire).watch) }, shownAs("watches", watchesText)},
+	{
+		NetworkSuffixResolvers, SplitDNSLevel, func(w *wire, n *Network) { list(w, &n.SuffixResolvers, (*wire).suffixResolver) },
+		shownAs("DNS servers for suffixes", func(n *Network) string { return joinTexts(n.SuffixResolvers, " ", SuffixResolver.String) }),
+	},
+	{
+		NetworkSharedDomain, SplitDNSLevel, func(w *wire, n *Network) { w.on(&n.SharedDomain) },
+		shownAs("shared domain", func(n *Network) string { return yesNo(n.SharedDomain) }),
+	},
 }
 
 var changeFields = changeTable(networkFields, func(c *Change) *Network { return &c.To }, []field[Change]{

@@ -70,10 +70,12 @@ type Network struct {
 	Tests                                 []string      // who must reach whom, and who must not; package netadmin runs them
 	Watches                               []Watch
 	Services                              []Service
-	ServiceTags                           []vl2.Tag     // ascending by ID; of all services, which share one ZeroTier address
-	Records                               []string      // additional DNS records, as in a zone file
-	Resolvers                             []string      // upstream DNS servers (IP address and port) for all other names; may be empty
-	Relays                                []vl1.Address // nodes that clients from 1.16 on stay in contact with
+	ServiceTags                           []vl2.Tag        // ascending by ID; of all services, which share one ZeroTier address
+	Records                               []string         // additional DNS records, as in a zone file
+	Resolvers                             []string         // upstream DNS servers (IP address and port) for all other names; may be empty
+	SuffixResolvers                       []SuffixResolver // they go before Resolvers
+	SharedDomain                          bool             // resolvers answer for the names in the network's domain that it does not have
+	Relays                                []vl1.Address    // nodes that clients from 1.16 on stay in contact with
 	TraceTarget                           vl1.Address
 	TraceLevel                            uint32
 	Extra                                 []byte // a JSON object of fields that other programs stored with the network; nil: none

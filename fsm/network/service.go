@@ -197,22 +197,6 @@ func (n *Network) checkRecords() error {
 	return nil
 }
 
-func (n *Network) checkResolvers() error {
-	if len(n.Resolvers) > MaxResolvers {
-		return fmt.Errorf("%w DNS servers for other names: %d, at most %d", ErrInvalid, len(n.Resolvers), MaxResolvers)
-	}
-	for i, text := range n.Resolvers {
-		a, err := netip.ParseAddrPort(text)
-		if err != nil || a.String() != text || a.Port() == 0 || a.Addr().IsUnspecified() || a.Addr().IsMulticast() {
-			return fmt.Errorf("%w DNS server for other names: %q is not an IP address and a port", ErrInvalid, text)
-		}
-		if _, own := n.Service(a.Addr()); own || slices.Contains(n.Resolvers[:i], text) {
-			return fmt.Errorf("%w DNS server for other names: %s is a service of the network, or named twice", ErrInvalid, text)
-		}
-	}
-	return nil
-}
-
 // checkAddresses refuses addresses of services that a device has, or that no device would reach. A service may keep its old addresses,
 // because a change of the routes may be temporary.
 func (w *Writer) checkAddresses(n *Network, before *Entry) error {
@@ -341,6 +325,7 @@ func (n *Network) mentions(ip netip.Addr) bool {
 	if _, isHop := n.HopAt(ip); isHop {
 		return true
 	}
-	resolves := func(text string) bool { a, err := netip.ParseAddrPort(text); return err == nil && a.Addr() == ip }
-	return own || slices.Contains(n.DNSServers, ip) || slices.ContainsFunc(n.Resolvers, resolves) || slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Via == ip })
+	resolves := func(at netip.AddrPort) bool { return at.Addr() == ip }
+	return own || slices.Contains(n.DNSServers, ip) || slices.ContainsFunc(n.AllResolvers(), resolves) ||
+		slices.ContainsFunc(n.Routes, func(r vl2.Route) bool { return r.Via == ip })
 }

@@ -47,6 +47,11 @@ func (c *Controller) Bindings(id vl2.NetworkID, device vl1.Address) []gateway.Bi
 	return bindings
 }
 
+// GatewayOfServices returns the gateway of a route that services use now, or 0.
+func (c *Controller) GatewayOfServices(n *network.Network, r *network.GatewayRoute) vl1.Address {
+	return c.chooser(c.view.State()).ForServices(n, r)
+}
+
 // ProbeAnswered takes the answer to a probe: see [gateway.Monitor.Answered].
 func (c *Controller) ProbeAnswered(k gateway.Key, token uint32, isForwarded bool) {
 	if c.monitor != nil {

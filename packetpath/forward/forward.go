@@ -1,5 +1,5 @@
 // Package forward forwards TCP connections and UDP packets from the ports of a service to their targets. It also checks the health of the
-// targets. The IP stack is in package services.
+// targets and of resolvers. Both may be inside the network. The IP stack is in package services.
 package forward
 
 import (
@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/pires/go-proxyproto"
 
@@ -28,7 +27,7 @@ var (
 	ErrNoTarget = errors.New("no target for this server")
 	// ErrFull is returned when a device, or all devices together, have too many open connections.
 	ErrFull = errors.New("too many connections")
-	errLoop = errors.New("the target is the address of a service on the same network: use an address that the servers can reach directly")
+	errLoop = errors.New("the target is the address of a service on the same network: use the address of a machine")
 )
 
 // Port is a port of a service that devices connect to.
@@ -43,15 +42,20 @@ type Port struct {
 type Forwarder struct {
 	member uint16
 	nets   func() *network.Set
+	level  func() uint16 // the feature level of the cluster
 	log    *slog.Logger
 	timing timing
+
+	stacks  Stacks // nil: only the routes of this machine lead to targets
+	subnets ownSubnets
 
 	connections, flows *table           // of TCP and of UDP
 	_                  [0]atomic.Uint64 // aligns the counters on 32-bit systems
 	counters           Counters
 
-	mu     sync.Mutex // guards checks
-	checks map[Port]*check
+	mu        sync.Mutex // guards the following fields
+	checks    map[Port]*check
+	resolvers map[resolver]*check
 }
 
 // New returns the Forwarder of a member.
@@ -59,6 +63,8 @@ func New(member uint16, view *fsm.View, log *slog.Logger) *Forwarder {
 	most := maxOpen()
 	return &Forwarder{
 		member: member, nets: func() *network.Set { return view.State().Networks }, log: log, timing: defaultTiming, checks: map[Port]*check{},
+		level: func() uint16 { return view.State().Feature() }, subnets: ownSubnets{list: net.InterfaceAddrs},
+		resolvers:   map[resolver]*check{},
 		connections: newTable(tcpPerDevice, most, tcpEvictAfter), flows: newTable(udpPerDevice, most, udpEvictAfter),
 	}
 }
@@ -168,19 +174,6 @@ func (f *Forwarder) addresses(ctx context.Context, p Port, t *target) ([]netip.A
 	}
 	all, err := t.resolve(ctx)
 	return all, c, err
-}
-
-// dial connects to the first address that answers.
-func dial(ctx context.Context, d *net.Dialer, all []netip.AddrPort) (c net.Conn, at int, err error) {
-	for i, addr := range all {
-		one, cancel := context.WithTimeout(ctx, d.Timeout/time.Duration(len(all)-i))
-		c, err = d.DialContext(one, "tcp", addr.String())
-		cancel()
-		if err == nil {
-			return c, i, nil
-		}
-	}
-	return nil, 0, err
 }
 
 // header returns the PROXY header, which identifies the device to the target.

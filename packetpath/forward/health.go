@@ -40,7 +40,7 @@ const (
 	lookupEvery = 30 * time.Second
 )
 
-// check watches the target of one port.
+// check watches the target of one port, or a resolver.
 type check struct {
 	Port
 	target
@@ -50,6 +50,9 @@ type check struct {
 	looked    time.Time                        // when they were looked up
 	failure   atomic.Pointer[string]           // not nil: the target is unhealthy
 	recheck   chan struct{}                    // signals that a device failed to reach the target
+
+	isResolver  bool
+	isSuspected atomic.Bool // of a resolver: a query has failed since the last check
 }
 
 // suspect triggers a check at once.
@@ -100,8 +103,9 @@ func (f *Forwarder) follow(ctx context.Context, nets *network.Set, running *sync
 		one, cancel := context.WithCancel(ctx)
 		c := &check{Port: p, target: t, stop: cancel, recheck: make(chan struct{}, 1)}
 		f.checks[p] = c
-		running.Go(func() { f.watch(one, c, func() error { return c.try(one, &f.timing) }) })
+		running.Go(func() { f.watch(one, c, func() error { return f.try(one, c) }) })
 	}
+	f.followResolvers(ctx, nets, running.Go)
 }
 
 // equal reports whether two targets are checked in the same way.
@@ -144,7 +148,9 @@ func (f *Forwarder) watch(ctx context.Context, c *check, try func() error) {
 		case out && answered >= needed:
 			c.failure.Store(nil)
 			back = time.Now()
-			if !c.optional {
+			if c.isResolver {
+				f.log.Info("a resolver answers again", "to", c.to)
+			} else if !c.optional {
 				f.log.Info("the target of a service answers again", "to", c.to)
 			}
 		case out && err == nil:
@@ -160,17 +166,21 @@ func (f *Forwarder) watch(ctx context.Context, c *check, try func() error) {
 			}
 			c.failure.Store(new(reason(err)))
 			next = f.timing.out
-			if !c.optional {
+			if c.isResolver {
+				f.log.Warn("a resolver does not answer", "to", c.to, "error", err)
+			} else if !c.optional {
 				f.log.Warn("the target of a service does not answer", "to", c.to, "error", err)
 			}
+		case c.isResolver:
+			next *= resolverChecksApart
 		}
 		wait.Reset(next*9/10 + rand.N(next/5)) // jitter, so that members do not check at the same time
 	}
 }
 
 // try checks once whether the target answers.
-func (c *check) try(ctx context.Context, p *timing) error {
-	ctx, cancel := context.WithTimeout(ctx, p.timeout)
+func (f *Forwarder) try(ctx context.Context, c *check) error {
+	ctx, cancel := context.WithTimeout(ctx, f.timing.timeout)
 	defer cancel()
 	all := c.addresses.Load()
 	if all == nil || time.Since(c.looked) > lookupEvery {
@@ -183,12 +193,12 @@ func (c *check) try(ctx context.Context, p *timing) error {
 			return err
 		}
 	}
-	at, err := 0, error(nil)
-	if c.Protocol == network.TCP {
-		at, err = answersTCP(ctx, *all, p.timeout)
-	} else {
-		at, err = answersUDP(*all, c.probe(), p.refusal)
+	d := f.dialer(c.Port)
+	probe := d.probeTCP
+	if c.Protocol == network.UDP {
+		probe = func(_ context.Context, to netip.AddrPort) error { return d.probeUDP(to, c.probe()) }
 	}
+	at, err := firstAnswering(ctx, f.timing.timeout, *all, probe)
 	if err != nil {
 		c.looked = time.Time{} // the name may have a new address
 		return err
@@ -201,15 +211,6 @@ func (c *check) try(ctx context.Context, p *timing) error {
 	return nil
 }
 
-// answersTCP connects and sends nothing. On Linux, the listening program does not notice it.
-func answersTCP(ctx context.Context, all []netip.AddrPort, timeout time.Duration) (at int, err error) {
-	c, at, err := dial(ctx, &net.Dialer{Timeout: timeout, Control: holdBack, KeepAlive: -1}, all)
-	if err == nil {
-		reset(c.(*net.TCPConn))
-	}
-	return at, err
-}
-
 // probe returns the packet that checks a UDP target. It has no payload. A target that expects the PROXY protocol treats a packet without
 // a header as an error, so it gets the header that the protocol has for health checks.
 func (t *target) probe() []byte {
@@ -220,31 +221,28 @@ func (t *target) probe() []byte {
 	return b
 }
 
-// answersUDP sends a probe. Silence counts as success, because only a closed port causes an ICMP error.
-func answersUDP(all []netip.AddrPort, probe []byte, wait time.Duration) (at int, err error) {
-	for i, addr := range all {
-		if err = refused(addr, probe, wait); err == nil {
-			return i, nil
-		}
-	}
-	return 0, err
-}
-
-func refused(addr netip.AddrPort, probe []byte, wait time.Duration) error {
-	c, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(addr))
+// probeUDP sends a probe. Silence counts as success, because only a closed port causes an ICMP error.
+func (d dialer) probeUDP(to netip.AddrPort, probe []byte) error {
+	c, err := d.udp(to)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+	if err := exchange(c, probe, d.timing.refusal); !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	return nil
+}
+
+// exchange sends a UDP packet, and waits for any answer.
+func exchange(c net.Conn, packet []byte, wait time.Duration) error {
 	if err := c.SetReadDeadline(time.Now().Add(wait)); err != nil {
 		return err
 	}
-	if _, err = c.Write(probe); err == nil {
-		_, err = c.Read(make([]byte, 1))
+	if _, err := c.Write(packet); err != nil {
+		return err
 	}
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil
-	}
+	_, err := c.Read(make([]byte, 1))
 	return err
 }
 
@@ -282,7 +280,7 @@ func (f *Forwarder) Out() map[Port]bool {
 	return all
 }
 
-// ListProblems returns a problem for each target that does not answer.
+// ListProblems returns a problem for each target and each resolver that does not answer.
 func (f *Forwarder) ListProblems() (all []problem.Problem) {
 	f.mu.Lock()
 	for _, c := range f.checks {
@@ -293,6 +291,7 @@ func (f *Forwarder) ListProblems() (all []problem.Problem) {
 				c.Network, c.Service, c.Port.Port, c.to, *why))
 		}
 	}
+	all = append(all, f.resolverProblems()...)
 	f.mu.Unlock()
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Text, b.Text) })
 	return all

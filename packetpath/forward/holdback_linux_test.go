@@ -11,7 +11,7 @@ func TestDiscreetChecks(t *testing.T) {
 	const checks = 50
 	l := listen(t)
 	for range checks {
-		if _, err := answersTCP(t.Context(), []netip.AddrPort{netip.MustParseAddrPort(l.Addr().String())}, time.Minute); err != nil {
+		if err := probeDirectly(t.Context(), netip.MustParseAddrPort(l.Addr().String())); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -70,15 +70,18 @@ func (f *Forwarder) connect(ctx context.Context, p Port, t *target) (Conn, error
 	if err != nil {
 		return nil, err
 	}
-	d := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 15 * time.Second, Count: 8}}
-	c, _, err := dial(ctx, &d, all)
+	var c Conn
+	_, err = firstAnswering(ctx, dialTimeout, all, func(ctx context.Context, to netip.AddrPort) (err error) {
+		c, err = f.dialer(p).tcp(ctx, to)
+		return err
+	})
 	if err != nil {
 		if check != nil && ctx.Err() == nil {
 			check.suspect()
 		}
 		return nil, err
 	}
-	return c.(*net.TCPConn), nil
+	return c, nil
 }
 
 // reset aborts connections, so that the other sides see an error and not a normal EOF.

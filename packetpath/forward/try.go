@@ -13,7 +13,7 @@ func (f *Forwarder) Try(ctx context.Context, p Port) (to string, err error) {
 		return "", nil
 	}
 	once := &check{Port: p, target: t}
-	if err := once.try(ctx, &f.timing); err != nil {
+	if err := f.try(ctx, once); err != nil {
 		return t.to, errors.New(reason(err))
 	}
 	return t.to, nil

@@ -30,7 +30,7 @@ type flows struct {
 // flow is the traffic between one port of a device and the target.
 type flow struct {
 	device *net.UDPAddr
-	target *net.UDPConn
+	target net.Conn
 	to     target
 	check  *check
 	open   *open
@@ -97,7 +97,7 @@ func (f *flows) flow(device *net.UDPAddr, t *target, readers *sync.WaitGroup) *f
 		atomic.AddUint64(&f.counters.Lost, 1)
 		return nil
 	}
-	target, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(at))
+	target, err := f.dialer(f.port).udp(at)
 	if err != nil {
 		atomic.AddUint64(&f.counters.Failed, 1)
 		return nil
@@ -170,12 +170,12 @@ func (f *flows) close() {
 
 // answers forwards the target's packets to the device.
 func (f *flows) answers(w *flow) {
-	socket, err := w.target.SyscallConn()
+	receive, err := receiverOf(w.target)
 	if err != nil {
 		return
 	}
 	for {
-		b, n, err := receive(socket)
+		b, n, err := receive()
 		if err != nil {
 			w.failed(err)
 			return
@@ -186,4 +186,24 @@ func (f *flows) answers(w *flow) {
 		}
 		buffers.Put(b)
 	}
+}
+
+// receiverOf returns a function that waits for a packet of a target. It takes a buffer only when a packet has arrived.
+func receiverOf(target net.Conn) (func() (*[largeBuffer]byte, int, error), error) {
+	inside, isInside := target.(Datagrams)
+	if !isInside {
+		socket, err := target.(*net.UDPConn).SyscallConn()
+		return func() (*[largeBuffer]byte, int, error) { return receive(socket) }, err
+	}
+	return func() (*[largeBuffer]byte, int, error) {
+		if err := inside.Wait(); err != nil {
+			return nil, 0, err
+		}
+		b := buffers.Get().(*[largeBuffer]byte)
+		n, err := inside.Read(b[:])
+		if err != nil {
+			buffers.Put(b)
+		}
+		return b, n, err
+	}, nil
 }

@@ -174,22 +174,8 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 			choice.LeftOut = LeftOutAsCovering
 			continue
 		}
-		var candidates []candidate
-		for rank, a := range r.Gateways() {
-			via := AddressFor(c.Networks, n.Network, a, r.Target)
-			there := c.SiteOf(a)
-			if via.IsValid() || c.Level >= RedirectLevel { // a device in the LAN must not get a dead end
-				choice.IsOnsite = choice.IsOnsite || (r.Target.Bits() > 0 && here.IsBeside(there))
-			}
-			if !via.IsValid() {
-				continue
-			}
-			health := c.Health.Get(Key{n.ID, a})
-			candidates = append(candidates, candidate{
-				Health: health, address: a, via: via, isSpare: rank >= len(r.Through), drops: !health.Forwards(r.Target),
-				km: geo.Km(here.position, there.position), isPlaced: here.position.Known() && there.position.Known(),
-			})
-		}
+		candidates, isOnsite := c.candidates(n.Network, r, here)
+		choice.IsOnsite = isOnsite
 		switch {
 		case choice.IsOnsite && c.needsNoRoute(n.Network, d, here, r):
 			choice.LeftOut = LeftOutInLAN
@@ -202,6 +188,35 @@ func (c *Chooser) Choose(n *network.Entry, d *network.Device) []Choice {
 	}
 	slices.SortStableFunc(choices, func(a, b Choice) int { return cmp.Compare(min(len(b.Route.For), 1), min(len(a.Route.For), 1)) })
 	return choices
+}
+
+// candidates returns the usable gateways of a route for a device at a site, and whether a gateway is at that site.
+func (c *Chooser) candidates(n *network.Network, r *network.GatewayRoute, here Site) (all []candidate, isOnsite bool) {
+	for rank, a := range r.Gateways() {
+		via := AddressFor(c.Networks, n, a, r.Target)
+		there := c.SiteOf(a)
+		if via.IsValid() || c.Level >= RedirectLevel { // a device in the LAN must not get a dead end
+			isOnsite = isOnsite || (r.Target.Bits() > 0 && here.IsBeside(there))
+		}
+		if !via.IsValid() {
+			continue
+		}
+		health := c.Health.Get(Key{n.ID, a})
+		all = append(all, candidate{
+			Health: health, address: a, via: via, isSpare: rank >= len(r.Through), drops: !health.Forwards(r.Target),
+			km: geo.Km(here.position, there.position), isPlaced: here.position.Known() && there.position.Known(),
+		})
+	}
+	return all, isOnsite
+}
+
+// ForServices returns the gateway of a route that the services of a network use, or 0. They have no site, so all members use the same one.
+func (c *Chooser) ForServices(n *network.Network, r *network.GatewayRoute) vl1.Address {
+	candidates, _ := c.candidates(n, r, Site{})
+	if len(candidates) == 0 {
+		return 0
+	}
+	return best(candidates).address
 }
 
 // HasRoutes reports whether a route of a network has a gateway, by address or by device.

@@ -29,7 +29,8 @@ type found struct {
 	owner  owner
 }
 
-// reply returns the answer to a query from an address, and the name that upstream resolvers must still look up, if any.
+// reply returns the answer to a query from an address, and the name that upstream resolvers must still look up, if any. If that
+// name is in a zone of the network, the answer is already complete as a negative one.
 func (z *zone) reply(q *dns.Msg, asker netip.Addr) (r *dns.Msg, elsewhere string) {
 	r = new(dns.Msg).SetReply(q)
 	r.Compress = true
@@ -48,34 +49,48 @@ func (z *zone) reply(q *dns.Msg, asker netip.Addr) (r *dns.Msg, elsewhere string
 		return r, ""
 	}
 	outside := z.resolve(set, ix, r, asker)
-	if r.RecursionAvailable = len(ix.resolvers) > 0; r.RecursionAvailable && outside != "" {
+	r.RecursionAvailable = len(ix.upstreams) > 0
+	if outside != "" && (ix.upstreamOf(canonical(outside)) != nil || z.asksForPortal(ix, canonical(outside), asked.Qtype)) {
 		return r, outside
 	}
-	switch {
-	case outside == asked.Name:
+	if outside == asked.Name {
 		r.Rcode = dns.RcodeRefused
-		atomic.AddUint64(&c.Refused, 1)
-	case r.Rcode == dns.RcodeNameError:
-		atomic.AddUint64(&c.NXDomain, 1)
-	default:
-		atomic.AddUint64(&c.Answered, 1)
 	}
+	z.names.count(r)
 	return r, ""
 }
 
-// resolve adds the network's own records to a reply. If the name in the question, or the target of an alias, is outside the network, it
-// returns that name.
+// count counts a reply that no resolver has contributed to.
+func (n *Names) count(r *dns.Msg) {
+	switch r.Rcode {
+	case dns.RcodeRefused:
+		atomic.AddUint64(&n.counters.Refused, 1)
+	case dns.RcodeNameError:
+		atomic.AddUint64(&n.counters.NXDomain, 1)
+	default:
+		atomic.AddUint64(&n.counters.Answered, 1)
+	}
+}
+
+// resolve adds the network's own records to a reply. If the name in the question, or the target of an alias, is outside the network or
+// left to a resolver, it returns that name.
 func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg, asker netip.Addr) (outside string) {
 	asked := r.Question[0]
 	name := asked.Name // some devices compare the case
 	for range maxChain {
-		f := z.find(set, ix, canonical(name), asked.Qtype)
-		if f.zone == "" {
+		key := canonical(name)
+		f := z.find(set, ix, key, asked.Qtype)
+		if f.zone == "" || z.asksForPortal(ix, key, asked.Qtype) {
 			return name
 		}
 		r.Authoritative = true
 		if !z.isVisible(set, ix.network, asker, f.owner) {
 			f, r.Answer = found{zone: f.zone}, nil // an alias would show the name, too
+			name, key = asked.Name, canonical(asked.Name)
+		}
+		if ix.leavesToResolver(key, asked.Qtype, &f) {
+			ix.deny(r, &f)
+			return name
 		}
 		if asked.Qtype == dns.TypeANY && f.exists && len(f.rrs) == 0 {
 			f.rrs = []dns.RR{&dns.HINFO{Hdr: header(dns.TypeHINFO, ttl), Cpu: "RFC8482"}} // RFC 8482: the client must ask for a specific type
@@ -85,12 +100,7 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg, asker netip.Addr
 		}
 		r.Answer = append(r.Answer, f.rrs...)
 		if len(f.rrs) == 0 {
-			soa := ix.soa(ttlNone)
-			soa.Header().Name = f.zone
-			r.Ns = []dns.RR{soa}
-			if !f.exists {
-				r.Rcode = dns.RcodeNameError
-			}
+			ix.deny(r, &f)
 			return ""
 		}
 		alias, ok := f.rrs[0].(*dns.CNAME)
@@ -103,10 +113,23 @@ func (z *zone) resolve(set *network.Set, ix *index, r *dns.Msg, asker netip.Addr
 	return ""
 }
 
+// deny makes a reply say that a name does not exist, or lacks the type that was asked for.
+func (ix *index) deny(r *dns.Msg, f *found) {
+	soa := ix.soa(ttlNone)
+	soa.Header().Name = f.zone
+	r.Ns = []dns.RR{soa}
+	if !f.exists {
+		r.Rcode = dns.RcodeNameError
+	}
+}
+
 // find looks up a canonical name in the network.
 func (z *zone) find(set *network.Set, ix *index, name string, kind uint16) found {
 	if rest, ok := strings.CutSuffix(name, ix.domain); ok && (rest == "" || strings.HasSuffix(rest, ".")) {
 		f := z.local(set, ix, strings.TrimSuffix(rest, "."), kind)
+		if rest != "" && z.leadsToPortal(ix, name) {
+			f = found{rrs: pick(ix.records[name], kind), exists: true}
+		}
 		f.zone = ix.domain
 		return f
 	}
@@ -237,7 +260,7 @@ func (z *zone) reverse(set *network.Set, ix *index, name string, kind uint16, p 
 			return f
 		}
 	}
-	if !ours || len(ix.resolvers) > 0 && inLAN(set, ix.network, p) {
+	if !ours || (ix.upstreamOf(name) != nil && inLAN(set, ix.network, p)) {
 		return f
 	}
 	f.zone = reverseName(top)

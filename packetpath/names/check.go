@@ -198,10 +198,10 @@ func danglingRecords(set *network.Set, n *network.Network, records []zoneLine) (
 	for _, r := range records {
 		to := *target(r.RR)
 		switch f := z.find(set, ix, to, dns.TypeA); {
-		case f.zone == "" && isAlias(r) && len(n.Resolvers) == 0:
+		case f.zone == "" && isAlias(r) && ix.upstreamOf(to) == nil:
 			warnings = append(warnings, fmt.Sprintf("record %q leads out of the network, so many programs find no address "+
 				"until the DNS service has a resolver", r.text))
-		case f.zone == ix.domain && !f.exists:
+		case f.zone == ix.domain && !f.exists && !ix.isShared(to, f.zone):
 			warnings = append(warnings, fmt.Sprintf("record %q leads to %s, which does not exist; "+
 				"a name outside the network needs a final dot", r.text, strings.TrimSuffix(to, ".")))
 		}

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 
-	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/vl1"
+	"github.com/rootd/rootd/transport/vl2"
 )
 
 const (
@@ -27,55 +28,80 @@ const (
 	maxDeviceForwards = 100
 )
 
-// resolvers returns the upstream resolvers of a network. It omits the network's own services, which would cause a loop.
-func resolvers(n *network.Network) (all []netip.AddrPort) {
-	for _, s := range n.Resolvers {
-		to, err := netip.ParseAddrPort(s)
-		if err != nil {
-			continue // the log accepts only valid resolvers
-		}
-		if _, own := n.Service(to.Addr()); !own {
-			all = append(all, to)
-		}
-	}
-	return all
+// Resolvers connects to the resolvers of networks, and checks them. Package forward implements it.
+type Resolvers interface {
+	// DialResolver opens a connection by "tcp" or "udp".
+	DialResolver(ctx context.Context, id vl2.NetworkID, protocol string, to netip.AddrPort) (net.Conn, error)
+	// SuspectResolver reports that a resolver has left a query unanswered.
+	SuspectResolver(id vl2.NetworkID, at netip.AddrPort)
 }
+
+// SetResolvers lets the server reach resolvers inside networks. Call it before [Names.Serve].
+func (n *Names) SetResolvers(r Resolvers) { n.resolvers = r }
+
+// directResolvers uses only the routes of this machine.
+type directResolvers struct{}
+
+func (directResolvers) DialResolver(ctx context.Context, _ vl2.NetworkID, protocol string, to netip.AddrPort) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, protocol, to.String())
+}
+
+func (directResolvers) SuspectResolver(vl2.NetworkID, netip.AddrPort) {}
 
 // forward completes a reply with what the resolvers of the network answer about a name. It caches nothing, because resolvers and devices
 // do.
 func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from netip.Addr, tcp bool) {
-	n := z.names
-	ask := slices.DeleteFunc(slices.Clone(z.index.Load().resolvers), func(to netip.AddrPort) bool { return to.Addr() == from })
-	if len(ask) == 0 || neverOutside(name) {
-		if r.Rcode = dns.RcodeSuccess; len(r.Answer) == 0 {
+	n, ix := z.names, z.index.Load()
+	m := new(dns.Msg).SetQuestion(strings.ToLower(name), q.Question[0].Qtype)
+	m.CheckingDisabled = q.CheckingDisabled
+	opt := q.IsEdns0()
+	m.SetEdns0(maxPacket, opt != nil && opt.Do())
+
+	asked, isShared := m.Question[0], len(r.Ns) > 0
+	isPortal := z.asksForPortal(ix, asked.Name, asked.Qtype)
+	l := inquiry{query: m, origin: origin{from, q.Id}, tcp: tcp, timeout: n.timeout}
+	l.upstream = ix.upstreamOf(canonical(name))
+	if l.upstream != nil {
+		l.resolvers = z.withoutLoops(l.upstream.resolvers, q, asked, from, isShared)
+	}
+	switch {
+	case isPortal:
+		l.timeout = portalAskTimeout
+	case len(l.resolvers) == 0 && isShared: // the resolver takes this server for the authority, so its own answer holds
+		n.count(r)
+		return
+	case len(l.resolvers) == 0:
+		if len(r.Answer) == 0 {
 			r.Rcode = dns.RcodeRefused
 		}
 		atomic.AddUint64(&n.counters.Refused, 1)
 		return
 	}
-	r.Rcode = dns.RcodeServerFailure
+
 	client := n.client(z.id, from)
 	defer client.forwards.Add(-1)
 	defer n.forwards.Add(-1)
-	if all, own := n.forwards.Add(1), client.forwards.Add(1); all > maxForwards || own > maxDeviceForwards {
-		atomic.AddUint64(&n.counters.Failed, 1)
-		return
+	var up *dns.Msg
+	if all, own := n.forwards.Add(1), client.forwards.Add(1); all <= maxForwards && own <= maxDeviceForwards {
+		up = z.lookUp(ctx, &l)
+		if isPortal && (up == nil || up.Rcode != dns.RcodeSuccess) {
+			up = n.portalAnswer(ctx, asked)
+		}
 	}
+	switch {
+	case up == nil:
+		r.Rcode, r.Ns = dns.RcodeServerFailure, nil
+		atomic.AddUint64(&n.counters.Failed, 1)
+	case isShared && r.Rcode == dns.RcodeSuccess && up.Rcode == dns.RcodeNameError: // the name exists here, with other types
+		n.count(r)
+	default:
+		atomic.AddUint64(&n.counters.Forwarded, 1)
+		merge(r, up.Copy(), name) // other queries share the answer
+	}
+}
 
-	m := new(dns.Msg).SetQuestion(strings.ToLower(name), q.Question[0].Qtype)
-	m.CheckingDisabled = q.CheckingDisabled
-	opt := q.IsEdns0()
-	m.SetEdns0(maxPacket, opt != nil && opt.Do())
-	// Equal queries share one lookup. So a resolver that sends the query back causes a timeout, not a growing loop.
-	key := fmt.Sprint(z.id, m.Question[0], m.CheckingDisabled, m.IsEdns0().Do(), tcp, ask)
-	v, _, _ := n.asked.Do(key, func() (any, error) { return z.ask(ctx, ask, m, tcp), nil })
-	up := v.(*dns.Msg)
-	if up == nil {
-		atomic.AddUint64(&n.counters.Failed, 1)
-		return
-	}
-	atomic.AddUint64(&n.counters.Forwarded, 1)
-	up = up.Copy() // other queries share the answer
+// merge adds a resolver's answer about a name to a reply.
+func merge(r, up *dns.Msg, name string) {
 	for _, rr := range up.Answer {
 		if h := rr.Header(); strings.EqualFold(h.Name, name) {
 			h.Name = name
@@ -92,15 +118,36 @@ func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from net
 	}
 }
 
-// neverOutside reports whether a name must not be sent upstream: names of other networks, and reserved names.
-func neverOutside(name string) bool {
-	labels := dns.SplitDomainName(strings.ToLower(name))
-	return len(labels) > 0 && slices.Contains([]string{"zt", "localhost", "invalid", "onion"}, labels[len(labels)-1])
+// inquiry is a query to resolvers.
+type inquiry struct {
+	query     *dns.Msg
+	origin    origin
+	upstream  *upstream
+	resolvers []netip.AddrPort // those of upstream that may be asked
+	tcp       bool             // the device takes an answer of any size
+	timeout   time.Duration
+}
+
+// lookUp is [zone.ask] for several equal queries at once. So a loop that is not recognized causes a timeout, and does not grow.
+func (z *zone) lookUp(ctx context.Context, l *inquiry) *dns.Msg {
+	if len(l.resolvers) == 0 {
+		return nil
+	}
+	asked := l.query.Question[0]
+	key := fmt.Sprint(z.id, asked, l.query.CheckingDisabled, l.query.IsEdns0().Do(), l.tcp, l.resolvers)
+	v, _, _ := z.names.asked.Do(key, func() (any, error) {
+		if _, isPending := z.pending.LoadOrStore(asked, l.origin); !isPending {
+			defer z.pending.Delete(asked)
+		}
+		return z.ask(ctx, l), nil
+	})
+	return v.(*dns.Msg)
 }
 
 // ask returns the first success or NXDOMAIN from the resolvers. Otherwise it returns one of their error answers, or nil.
-func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bool) (other *dns.Msg) {
-	ctx, cancel := context.WithTimeout(ctx, z.names.timeout)
+func (z *zone) ask(ctx context.Context, l *inquiry) (other *dns.Msg) {
+	all := l.resolvers
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
 	type answer struct {
 		from int
@@ -110,7 +157,7 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 	answers := make(chan answer, attempts)
 	next := time.NewTimer(0)
 	defer next.Stop()
-	first := int(z.resolver.Load())
+	first := int(l.upstream.first.Load())
 	started, ended := 0, 0
 	for {
 		select {
@@ -123,7 +170,10 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 			}
 			i := (first + started) % len(all)
 			go func() {
-				r, _ := exchange(ctx, all[i], m.Copy(), tcp) // nil on an error: the other attempts may succeed
+				r, err := z.exchange(ctx, all[i], l.query.Copy(), l.tcp)
+				if err != nil { // the other attempts may succeed
+					z.names.resolvers.SuspectResolver(z.id, all[i])
+				}
 				answers <- answer{i, r}
 			}()
 			started++
@@ -131,7 +181,7 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 		case a := <-answers:
 			ended++
 			if a.r != nil {
-				z.resolver.Store(uint32(a.from)) // it is asked first from now on
+				l.upstream.first.Store(uint32(a.from)) // it is asked first from now on
 				if a.r.Rcode == dns.RcodeSuccess || a.r.Rcode == dns.RcodeNameError {
 					return a.r
 				}
@@ -150,26 +200,30 @@ func (z *zone) ask(ctx context.Context, all []netip.AddrPort, m *dns.Msg, tcp bo
 }
 
 // exchange asks a resolver from a new port with a new ID, so that answers are hard to forge.
-func exchange(ctx context.Context, to netip.AddrPort, m *dns.Msg, tcp bool) (*dns.Msg, error) {
+func (z *zone) exchange(ctx context.Context, to netip.AddrPort, m *dns.Msg, tcp bool) (*dns.Msg, error) {
 	m.Id = dns.Id()
-	r, err := exchangeOver(ctx, "udp", to, m)
+	if vl1.ScopeOf(to.Addr()) != vl1.ScopeGlobal { // a public resolver cannot send a query back
+		opt := m.IsEdns0()
+		opt.Option = append(opt.Option, z.mark(m.Question[0].Name))
+	}
+	r, err := z.exchangeOver(ctx, "udp", to, m)
 	if err == nil && r.Truncated && tcp {
-		return exchangeOver(ctx, "tcp", to, m)
+		return z.exchangeOver(ctx, "tcp", to, m)
 	}
 	return r, err
 }
 
 var errOther = errors.New("answer to another question")
 
-func exchangeOver(ctx context.Context, protocol string, to netip.AddrPort, m *dns.Msg) (*dns.Msg, error) {
+func (z *zone) exchangeOver(ctx context.Context, protocol string, to netip.AddrPort, m *dns.Msg) (*dns.Msg, error) {
 	c := &dns.Client{Net: protocol, Timeout: time.Minute} // ctx ends earlier
-	conn, err := c.DialContext(ctx, to.String())
+	conn, err := z.names.resolvers.DialResolver(ctx, z.id, protocol, to)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	r, _, err := c.ExchangeWithConnContext(ctx, m, conn)
+	r, _, err := c.ExchangeWithConnContext(ctx, m, &dns.Conn{Conn: conn})
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,7 @@ func (c *cluster) from(z *zone, name string, kind uint16, tcp bool) *dns.Msg {
 }
 
 func (c *cluster) answer(z *zone, q *dns.Msg, from string, tcp bool) *dns.Msg {
-	r, elsewhere := z.reply(q, netip.Addr{})
+	r, elsewhere := z.reply(q, netip.MustParseAddr(from))
 	if elsewhere != "" {
 		z.forward(c.Context(), q, r, elsewhere, netip.MustParseAddr(from), tcp)
 	}
@@ -158,7 +158,7 @@ func TestPanic(t *testing.T) {
 	}
 }
 
-// TestForwardCircle: a resolver that sends the query back to this server does not cause a growing loop.
+// TestForwardCircle: a query that returns from another address, and without its mark, does not cause a growing loop.
 func TestForwardCircle(t *testing.T) {
 	c := newCluster(t)
 	c.names.timeout = time.Second
@@ -167,6 +167,7 @@ func TestForwardCircle(t *testing.T) {
 	var asked atomic.Int32
 	circle := resolver(t, func(w dns.ResponseWriter, q *dns.Msg) {
 		asked.Add(1)
+		q.Extra = nil
 		_ = w.WriteMsg(c.answer(z, q, "10.1.0.2", false))
 	})
 	c.apply(&fsm.Network{Op: network.NetworkSet, Set: network.NetworkResolvers, To: network.Network{ID: home, Resolvers: []string{circle}}})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"hash/maphash"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -25,9 +24,9 @@ type zone struct {
 	names *Names
 	index atomic.Pointer[index]
 	// stale is set by a query that met many outdated items. The index is then rebuilt.
-	stale    atomic.Bool
-	resolver atomic.Uint32 // index of the resolver that answered last
-	built    sync.Once
+	stale   atomic.Bool
+	pending sync.Map // the origin of each dns.Question that a resolver is being asked
+	built   sync.Once
 
 	// Names.mu guards the following fields.
 	users   int
@@ -44,7 +43,7 @@ type index struct {
 	domain    string           // with a final dot
 	server    string           // DNS name of the name server
 	services  map[string]*network.Service
-	resolvers []netip.AddrPort
+	upstreams []*upstream
 	records   map[string][]dns.RR // by name; an empty list: only subdomains exist
 	wildcards bool                // some records have wildcards
 	devices   *btree.BTreeG[item]
@@ -164,7 +163,7 @@ func (ix *index) configure(n *network.Network, log *slog.Logger) {
 	if ix.server == "" {
 		ix.server = ix.domain
 	}
-	ix.records, ix.resolvers, ix.wildcards = records(n, ix.domain, log), resolvers(n), false
+	ix.records, ix.upstreams, ix.wildcards = records(n, ix.domain, log), upstreams(n), false
 	for name := range ix.records {
 		ix.wildcards = ix.wildcards || name[0] == '*'
 	}
@@ -213,11 +212,9 @@ func (z *zone) device(set *network.Set, ix *index, name string) *network.Device 
 // nameOf returns the name of a device, relative to the domain. If that name resolves to something else, it returns the ZeroTier address.
 func (z *zone) nameOf(set *network.Set, ix *index, d *network.Device) string {
 	name := hostName(d.Name, strings.TrimSuffix(ix.domain, "."))
-	elsewhere := func(rr dns.RR) bool {
-		t := rr.Header().Rrtype
-		return t == dns.TypeA || t == dns.TypeAAAA || t == dns.TypeCNAME
-	}
-	if name != "" && ix.services[name] == nil && !slices.ContainsFunc(ix.records[name+"."+ix.domain], elsewhere) && z.device(set, ix, name) == d {
+	whole := name + "." + ix.domain
+	isTaken := ix.services[name] != nil || slices.ContainsFunc(ix.records[whole], leadsToAddress) || z.names.isPortal(whole)
+	if name != "" && !isTaken && z.device(set, ix, name) == d {
 		return name
 	}
 	return d.Address.String()

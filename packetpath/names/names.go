@@ -1,17 +1,20 @@
 // Package names is the DNS server of virtual networks: one address of a network answers for the names of its devices, at every member.
 //
-//	names.go    entry points, counters, zones
-//	server.go   reads queries from sockets
-//	answer.go   answers from the network's own data
-//	visible.go  hides the names that a policy keeps the asker from
-//	forward.go  forwards other names to upstream resolvers
-//	label.go    converts display names to DNS names
-//	index.go    finds devices by name, and follows the log
-//	records.go  the operator's additional records
-//	check.go    refuses records that would not be answered as they were meant
-//	reverse.go  reverse lookups
-//	owners.go   which device a name belongs to, and the challenges that prove it
-//	limits.go   limits per device
+//	names.go      entry points, counters, zones
+//	server.go     reads queries from sockets
+//	answer.go     answers from the network's own data
+//	visible.go    hides the names that a policy keeps the asker from
+//	upstreams.go  decides which resolvers are asked about a name
+//	forward.go    forwards other names to upstream resolvers
+//	loops.go      recognizes a query that a resolver has sent back
+//	portal.go     answers for the name of the portal
+//	label.go      converts display names to DNS names
+//	index.go      finds devices by name, and follows the log
+//	records.go    the operator's additional records
+//	check.go      refuses records that would not be answered as they were meant
+//	reverse.go    reverse lookups
+//	owners.go     which device a name belongs to, and the challenges that prove it
+//	limits.go     limits per device
 package names
 
 import (
@@ -41,6 +44,9 @@ type Names struct {
 	counters Counters
 	timeout  time.Duration // for upstream resolvers
 
+	resolvers Resolvers
+	portal    portal
+
 	asked       singleflight.Group // questions to resolvers
 	clients     [clients]client
 	forwards    atomic.Int32 // in progress
@@ -67,7 +73,10 @@ type Counters struct {
 
 // New returns a server that answers from a view.
 func New(view *fsm.View, log *slog.Logger) *Names {
-	return &Names{view: view, log: log, timeout: defaultTimeout, zones: map[vl2.NetworkID]*zone{}}
+	return &Names{
+		view: view, log: log, timeout: defaultTimeout, zones: map[vl2.NetworkID]*zone{},
+		resolvers: directResolvers{}, portal: portal{lookUp: net.DefaultResolver.LookupNetIP},
+	}
 }
 
 // Counters returns the current values.

@@ -53,8 +53,8 @@ func (z *zone) soleHolder(set *network.Set, n *network.Network, ip netip.Addr) *
 }
 
 // Owns reports whether a whole name, in lower case and without a final dot, leads to an authorized device and to nothing else. That is so
-// for the device's name, its ZeroTier address, and records that lead to it. The domain itself and names that only a wildcard record has
-// belong to no device.
+// for the device's name, its ZeroTier address, and records that lead to it. The domain itself, the portal's name and names that only a
+// wildcard record has belong to no device.
 func (n *Names) Owns(id vl2.NetworkID, device vl1.Address, name string) bool {
 	z := n.open(id)
 	defer n.close(z)
@@ -82,7 +82,7 @@ func (n *Names) Owns(id vl2.NetworkID, device vl1.Address, name string) bool {
 func (z *zone) finalOwner(set *network.Set, ix *index, name string, kind uint16) owner {
 	for range maxChain {
 		rel, inside := strings.CutSuffix(name, "."+ix.domain)
-		if !inside {
+		if !inside || z.leadsToPortal(ix, name) {
 			break
 		}
 		f := z.own(set, ix, rel, kind)

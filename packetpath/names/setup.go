@@ -26,6 +26,11 @@ func Setup(n *admin.Network) *install.Names {
 			setup.Domains = append(setup.Domains, ReverseZones(n.GatewayRoutes[i].Target)...)
 		}
 	}
+	for _, r := range n.SuffixResolvers {
+		if !slices.Contains(setup.Domains, r.Suffix) {
+			setup.Domains = append(setup.Domains, r.Suffix)
+		}
+	}
 	return setup
 }
 

@@ -190,6 +190,7 @@ func (svc *Service) creation(change *admin.Change, id vl2.NetworkID) (*fsm.Netwo
 	}
 	q.Op, q.To.ID = network.NetworkCreate, id
 	n := &network.Network{ID: id}
+	q.Set &^= unusedSplitDNS(n, q)
 	if err := svc.settlePolicy(n, q); err != nil {
 		return nil, err
 	}
@@ -314,6 +315,8 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 	if q.Set&network.NetworkWatches == 0 {
 		basis &^= network.NetworkWatches
 	}
+	unused := unusedSplitDNS(n, q)
+	q.Set, basis = q.Set&^unused, basis&^unused
 	if len(n.Tests)+len(q.To.Tests) == 0 {
 		q.Set &^= network.NetworkTests // it needs feature level 4
 	}
@@ -330,6 +333,17 @@ func (svc *Service) update(n *network.Network, change *admin.Change, from origin
 		return nil, err
 	}
 	return q, checkPolicy(n, q)
+}
+
+// unusedSplitDNS returns the fields of [network.SplitDNSLevel] that neither a network nor its change uses.
+func unusedSplitDNS(n *network.Network, q *network.Change) (unused network.Fields) {
+	if len(n.SuffixResolvers)+len(q.To.SuffixResolvers) == 0 {
+		unused |= network.NetworkSuffixResolvers
+	}
+	if !n.SharedDomain && !q.To.SharedDomain {
+		unused |= network.NetworkSharedDomain
+	}
+	return unused
 }
 
 // poolsFollow replaces the pools of a family with its first subnet if the new routes cover none of them. Otherwise devices would get no

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/internal/logtest"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -44,7 +45,7 @@ func createHome(t *testing.T, c *Service, public bool) *admin.Network {
 // TestEverySettingRoundTrips fails for a field of [admin.NetworkSettings] that has no row in networkSettings, or no value here.
 func TestEverySettingRoundTrips(t *testing.T) {
 	c, _ := newAdminAPI(t)
-	allowRanges(t, c)
+	setLevel(t, c, network.SplitDNSLevel)
 	change := &admin.Change{
 		Name: "home", Public: true, Broadcast: true, MTU: 1400, MulticastLimit: 7,
 		Assign: admin.Assign{IPv4: true, IPv6: true, RFC4193: true, SixPlane: true},
@@ -62,6 +63,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		}},
 		ServiceTags: []admin.DeviceTag{{ID: 1, Value: 3}},
 		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
+		SuffixResolvers: []admin.SuffixResolver{{Suffix: "corp.test", Address: netip.MustParseAddrPort("192.0.2.54:53")}}, SharedDomain: true,
 		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 		Watches: []admin.TagWatch{{Tag: admin.DeviceTag{ID: 1, Value: 2}, Seconds: 600}},

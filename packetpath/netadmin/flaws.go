@@ -38,7 +38,8 @@ func (f flaw) effect() admin.Effect {
 
 // flawsOf returns the flaws in the settings of a network. Its cost does not depend on the number of devices.
 func flawsOf(set *network.Set, n *network.Entry) []flaw {
-	all := slices.Concat(poolFlaws(n.Network), routeFlaws(set, n), gatewayRouteFlaws(set, n), dnsFlaws(set, n), policyFlaws(n))
+	all := slices.Concat(poolFlaws(n.Network), routeFlaws(set, n), gatewayRouteFlaws(set, n), dnsFlaws(set, n), policyFlaws(n),
+		serviceFlaws(set, n))
 	if n.EffectiveMulticastLimit() == 0 {
 		all = append(all, newFlaw(doubtful, "no-multicast", "", "a multicast limit of 0 blocks ARP, so devices cannot use IPv4"))
 	}

@@ -76,6 +76,11 @@ var networkSettings = []setting{
 	converted(network.NetworkCapabilities, func(a inAPI) *[]admin.NetworkCapability { return &a.Capabilities },
 		capabilitiesToLog, capabilitiesFromLog),
 	converted(network.NetworkResolvers, func(a inAPI) *[]netip.AddrPort { return &a.Resolvers }, resolversToLog, resolversFromLog),
+	converted(network.NetworkSuffixResolvers, func(a inAPI) *[]admin.SuffixResolver { return &a.SuffixResolvers },
+		suffixResolversToLog, suffixResolversFromLog),
+	converted(network.NetworkSharedDomain, func(a inAPI) *bool { return &a.SharedDomain },
+		func(isShared bool, n inLog) error { n.SharedDomain = isShared; return nil },
+		func(n inLog) bool { return n.SharedDomain }),
 	converted(network.NetworkServiceTags, func(a inAPI) *[]admin.DeviceTag { return &a.ServiceTags }, serviceTagsToLog, serviceTagsFromLog),
 	converted(network.NetworkWatches, func(a inAPI) *[]admin.TagWatch { return &a.Watches }, watchesToLog, watchesFromLog),
 	// Services name members, so services.go converts them with the state of the cluster.
@@ -209,6 +214,21 @@ func resolversFromLog(n *network.Network) []netip.AddrPort {
 		at, _ := netip.ParseAddrPort(text) // the log accepts only valid ones
 		return at
 	})
+}
+
+func suffixResolversToLog(all []admin.SuffixResolver, n *network.Network) error {
+	for _, r := range all {
+		n.SuffixResolvers = append(n.SuffixResolvers, network.SuffixResolver{Suffix: r.Suffix, Address: r.Address.String()})
+	}
+	return nil
+}
+
+func suffixResolversFromLog(n *network.Network) (all []admin.SuffixResolver) {
+	for _, r := range n.SuffixResolvers {
+		at, _ := netip.ParseAddrPort(r.Address) // the log accepts only valid ones
+		all = append(all, admin.SuffixResolver{Suffix: r.Suffix, Address: at})
+	}
+	return all
 }
 
 func tagsToLog(all []admin.NetworkTag, n *network.Network) error {

@@ -146,6 +146,14 @@ func (f *flows) divert(n *node, device vl1.Address, packet *buffer.View) bool {
 	if !ok {
 		return false
 	}
+	isAnswer := n.conf.Load().isDialed(&t) && flags&(flagSYN|flagACK) != flagSYN
+	if isAnswer && n.answersProbe(&t, flags) {
+		packet.Release()
+		return true
+	}
+	if isAnswer && t.protocol == network.UDP {
+		return f.passToDialer(device, &t, packet)
+	}
 	v := f.get(device, &t)
 	if v != nil && v.asked == nil && f.down(v.owner) { // the device may have used the port for another connection since
 		f.forget(device, &t)
@@ -158,8 +166,14 @@ func (f *flows) divert(n *node, device vl1.Address, packet *buffer.View) bool {
 			return false // any member answers
 		}
 		v = f.put(device, &t, f.choose(&port))
-	case v == nil && n.has(&t):
+	case (v == nil || (isAnswer && flags&flagSYN != 0)) && n.has(&t):
 		v = f.put(device, &t, f.self())
+	case isAnswer && flags&flagSYN != 0:
+		dialer := ownerOfPort(f.View.State(), t.service.Port())
+		if dialer.member == f.Member {
+			return false // the IP stack resets it
+		}
+		v = f.put(device, &t, dialer)
 	case v == nil:
 		if v = f.ask(device, &t); v == nil && f.asking >= maxAsking {
 			packet.Release() // the device repeats it
@@ -167,7 +181,7 @@ func (f *flows) divert(n *node, device vl1.Address, packet *buffer.View) bool {
 		}
 	}
 	if v == nil {
-		return false
+		return isAnswer && f.passToDialer(device, &t, packet)
 	}
 	v.saw(f.now, flags)
 	switch {
@@ -358,13 +372,6 @@ func (f *flows) settle(device vl1.Address, t *tuple, v *stream, of owner) {
 			n.inject(protocolOf(t.service.Addr()), p)
 		}
 	}
-}
-
-func (f *flows) node(id vl2.NetworkID) *node {
-	if all := f.nodes.Load(); all != nil {
-		return (*all)[id]
-	}
-	return nil
 }
 
 // maintain expires flows and announces this member's own flows.
@@ -622,16 +629,19 @@ func (f *flows) arrived(device vl1.Address, id vl2.NetworkID, packet []byte) {
 	if n == nil || !ok || !n.conf.Load().owns(t.service.Addr()) {
 		return
 	}
-	set := f.View.State().Networks
+	set, conf := f.View.State().Networks, n.conf.Load()
 	if d, _ := f.recall(set, id, device); d == nil {
 		return
 	}
-	if user, _, known := n.find(set, t.device.Addr()); known && user != device {
+	if user, _, known := n.find(set, t.device.Addr()); known && user != device && !conf.isAnswerThrough(set, device, packet) {
 		f.counters.inc(Forged) // each member learns addresses on its own
 		return
 	}
+	if n.answersProbe(&t, flags) {
+		return
+	}
 	v := f.get(device, &t)
-	if (v == nil || v.member != f.Member) && (t.opens(flags) || n.has(&t)) {
+	if (v == nil || v.member != f.Member) && ((t.opens(flags) && !conf.isDialed(&t)) || n.has(&t)) {
 		v = f.put(device, &t, f.self())
 	}
 	if v != nil {

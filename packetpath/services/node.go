@@ -48,6 +48,8 @@ type node struct {
 	wg      sync.WaitGroup
 	learned learned
 	ports   ports
+	// portProbes has a context.CancelCauseFunc for the tuple of each call of [Services.ProbeTCP].
+	portProbes sync.Map
 
 	signing sync.Mutex // lets only one goroutine sign new credentials
 	shown   atomic.Pointer[signedCredentials]
@@ -64,6 +66,8 @@ type conf struct {
 	virtual []netip.Addr
 	wanted  map[socket]bool // sockets that should be open
 	rules   rules
+	// gateways has an entry for each route through gateways. Only the entries change.
+	gateways map[*network.GatewayRoute]*chosenGateway
 	// retagged is when this member saw the root's tags change; zero: never.
 	retagged time.Time
 }
@@ -152,7 +156,10 @@ func (n *node) update(e *network.Entry, level uint16) {
 		return
 	}
 	c := &conf{Network: e.Network, owned: map[netip.Addr]bool{}, wanted: map[socket]bool{}, rules: newRules(e.Network)}
-	c.level = level
+	c.level, c.gateways = level, map[*network.GatewayRoute]*chosenGateway{}
+	for i := range e.GatewayRoutes {
+		c.gateways[&e.GatewayRoutes[i]] = new(chosenGateway)
+	}
 	if n.gateways != nil {
 		c.virtual = virtualAddresses(e.Network, gateway.Hops(e.Network, level))
 	}
@@ -312,7 +319,7 @@ func (l *link) WritePackets(list stack.PacketBufferList) (int, tcpip.Error) {
 	n := l.node
 	set := n.View.State().Networks
 	for _, p := range list.AsSlice() {
-		if to, _, ok := n.find(set, destination(p)); ok {
+		if to, ok := n.recipient(set, p); ok {
 			n.send(to, p)
 		} else {
 			n.counters.inc(SendUnknown)

@@ -107,7 +107,8 @@ func (n *node) connect(r *tcp.ForwarderRequest) {
 		accepted = true
 		n.opened(1)
 		r.Complete(false)
-		return accept(queue, e), nil
+		// As in Linux: a device that sleeps for an hour keeps its connections.
+		return newTCPConn(queue, e, 2*time.Hour, 75*time.Second), nil
 	})
 	switch {
 	case accepted:
@@ -152,22 +153,21 @@ func (p *ports) enter(s socket, wg *sync.WaitGroup) context.Context {
 // maxOpening bounds the connections to targets that have not answered yet.
 const maxOpening = 4096
 
-// accepted is a device's connection to a forwarded port. It can be reset.
-type accepted struct {
+// tcpConn is a connection to a forwarded port, or to its target. It can be reset.
+type tcpConn struct {
 	*gonet.TCPConn
 	end tcpip.Endpoint
 }
 
-func accept(queue *waiter.Queue, e tcpip.Endpoint) *accepted {
-	// As in Linux: a device that sleeps for an hour keeps its connections.
-	idle, interval := tcpip.KeepaliveIdleOption(2*time.Hour), tcpip.KeepaliveIntervalOption(75*time.Second)
+func newTCPConn(queue *waiter.Queue, e tcpip.Endpoint, keepaliveAfter, keepaliveEvery time.Duration) *tcpConn {
+	idle, interval := tcpip.KeepaliveIdleOption(keepaliveAfter), tcpip.KeepaliveIntervalOption(keepaliveEvery)
 	_ = e.SetSockOpt(&idle)
 	_ = e.SetSockOpt(&interval)
 	e.SocketOptions().SetKeepAlive(true)
-	return &accepted{gonet.NewTCPConn(queue, e), e}
+	return &tcpConn{gonet.NewTCPConn(queue, e), e}
 }
 
-func (c *accepted) SetLinger(sec int) error {
+func (c *tcpConn) SetLinger(sec int) error {
 	c.end.SocketOptions().SetLinger(tcpip.LingerOption{Enabled: sec >= 0, Timeout: time.Duration(max(0, sec)) * time.Second})
 	return nil
 }

@@ -10,6 +10,7 @@
 //	learned.go   addresses that the controller did not assign: static, from DHCP, behind bridges
 //	node.go      the IP stack of one network
 //	ports.go     the sockets in that stack
+//	dial.go      connections to devices and to machines behind gateways; dialed.go routes their packets
 //	announce.go  unsolicited ARP answers and neighbour advertisements for Android
 //	hops.go      answers for the virtual next hops of routes; probes.go tests their gateways
 //	web.go       the socket for HTTP at a DNS service
@@ -83,6 +84,7 @@ type Forwarder interface {
 type Services struct {
 	Options
 	gateways  GatewayController // nil: the controller has none
+	chooser   GatewayChooser    // nil: the same
 	counters  counters
 	nodes     atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
 	workers   []*worker                               // set before nodes, and never changed after that
@@ -98,7 +100,8 @@ var _ packetpath.NetworkServices = (*Services)(nil)
 // New returns services that start with [Services.Serve].
 func New(o Options) *Services {
 	gateways, _ := o.Controller.(GatewayController)
-	return &Services{Options: o, gateways: gateways}
+	chooser, _ := o.Controller.(GatewayChooser)
+	return &Services{Options: o, gateways: gateways, chooser: chooser}
 }
 
 // Started reports whether the services of the log take packets.
@@ -135,6 +138,14 @@ func (s *Services) FromMember(b []byte) {
 	default:
 		s.counters.inc(ReceiveDropped)
 	}
+}
+
+// node returns the node of a network, or nil.
+func (s *Services) node(id vl2.NetworkID) *node {
+	if all := s.nodes.Load(); all != nil {
+		return (*all)[id]
+	}
+	return nil
 }
 
 // worker returns the worker that handles all packets of a device.

@@ -282,7 +282,10 @@ func (c *worker) frame(n *node, set *network.Set, record *network.Device, d *dev
 		return false
 	}
 	allowed, owned := true, true // neighbour solicitations have no source to check
-	if source.IsValid() {
+	switch {
+	case dest.IsValid() && conf.isAnswerThrough(set, record.Address, b):
+		owned = false
+	case source.IsValid():
 		allowed, owned = n.sender(set, record, behind, source, c.now)
 	}
 	if !question && !allowed {
@@ -325,7 +328,11 @@ func (c *worker) deliver(l *outgoing) {
 	if l.packet.NetworkProtocolNumber == ipv6.ProtocolNumber {
 		etherType = etherIPv6
 	}
-	if _, behind, _ := l.node.find(set, destination(l.packet)); c.sendFrame(l.node, set, record, d, behind, etherType, l.packet.AsSlices()...) {
+	user, behind, _ := l.node.find(set, destination(l.packet))
+	if user != l.to { // the packet goes through a gateway
+		behind = mac{}
+	}
+	if c.sendFrame(l.node, set, record, d, behind, etherType, l.packet.AsSlices()...) {
 		c.counters.inc(Sent)
 	}
 }

@@ -77,6 +77,10 @@ type NetworkSettings struct {
 	GatewayRoutes []GatewayRoute `json:"gateway_routes,omitempty" limit:"128"`
 	// Watches are the tags whose devices are reported when they are offline. They need feature level 6.
 	Watches []TagWatch `json:"watches,omitempty" limit:"64"`
+	// SuffixResolvers answer for some domains in place of Resolvers. They need feature level 8.
+	SuffixResolvers []SuffixResolver `json:"suffix_resolvers,omitempty" limit:"32"`
+	// SharedDomain lets the resolvers answer for the names in the network's domain that the network lacks. It needs feature level 8.
+	SharedDomain bool `json:"shared_domain,omitempty"`
 }
 
 // Assign selects the IP addresses that devices get automatically.

@@ -95,6 +95,9 @@ func (n *NetworkSettings) targets() (all []target) {
 	for _, address := range n.Resolvers {
 		all = append(all, target{resolver: address})
 	}
+	for _, r := range n.SuffixResolvers {
+		all = append(all, target{resolver: r.Address})
+	}
 	for i := range n.Services {
 		for _, f := range n.Services[i].Forwards {
 			all = append(all, target{ServiceForward: f, proxy: n.Services[i].Proxy})

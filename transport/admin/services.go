@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -85,11 +84,12 @@ func (n *Network) ServiceText(s *NetworkService) string {
 	parts := s.ForwardText()
 	if s.DNS {
 		names := []string{"names in " + n.DNS.Domain}
-		if len(n.Resolvers) > 0 {
-			names[0] += ", others from"
+		if n.SharedDomain {
+			names[0] += " (shared)"
 		}
-		for _, r := range n.Resolvers {
-			names = append(names, r.String())
+		if resolvers := n.ResolverTexts(); len(resolvers) > 0 {
+			names[0] += ", others from"
+			names = append(names, resolvers...)
 		}
 		parts = append(names, parts...)
 	}
@@ -231,16 +231,4 @@ func isHost(s string) bool {
 		!strings.ContainsFunc(s, func(r rune) bool {
 			return r > unicode.MaxASCII || r != '-' && r != '.' && r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r)
 		})
-}
-
-// ParseResolver reads the address of a DNS server, with or without a port.
-func ParseResolver(text string) (netip.AddrPort, error) {
-	if ip, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
-		return netip.AddrPortFrom(ip, 53), nil
-	}
-	a, err := netip.ParseAddrPort(text)
-	if err != nil || a.Port() == 0 {
-		return a, errors.New(strconv.Quote(text) + " is not the IP address of a DNS server, such as 9.9.9.9")
-	}
-	return a, nil
 }

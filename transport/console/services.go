@@ -62,12 +62,16 @@ func saveNames(q *request) (string, error) {
 		return "", err
 	}
 	c := &admin.Change{ID: n.ID, Revision: n.Revision}
-	c.Mark(&c.Records, &c.Resolvers)
+	c.Mark(&c.Records)
 	for _, line := range lines(q.PostForm.Get("records")) {
 		c.Records = append(c.Records, strings.ReplaceAll(line, "\t", " "))
 	}
-	if c.Resolvers, err = admin.ReadAll(admin.SplitWords(q.PostForm.Get("resolvers")), admin.ParseResolver); err != nil {
+	if err := c.SetResolvers(n, admin.SplitWords(q.PostForm.Get("resolvers"))); err != nil {
 		return "", badInput(err)
+	}
+	c.SharedDomain = q.PostForm.Has("shared_domain")
+	if c.SharedDomain != n.SharedDomain {
+		c.Mark(&c.SharedDomain)
 	}
 	if err := readDNS(q.PostForm, n, c); err != nil {
 		return "", badInput(err)

@@ -88,4 +88,10 @@ var (
 		Page: "services.md#forward-to-a-server", Local: true, Fields: StatusTargets, Group: "target",
 		more: "more targets of services that this server does not reach: %s",
 	})
+	ResolverDown = declare(Kind{
+		Code: "resolver-down", Severity: Warning, Title: "A resolver of a network does not answer",
+		Fix:  "Start the resolver, and let the service dns reach it.",
+		Page: "services.md#your-own-resolver", Local: true, Fields: StatusTargets, Group: "target",
+		more: "more resolvers that this server does not reach: %s",
+	})
 )

@@ -155,8 +155,11 @@ func (p *Portal) CertificateByACME(hello *tls.ClientHelloInfo) (*tls.Certificate
 	return p.certificate.Current(), nil
 }
 
+// Host returns the name or the address of the portal, or "" if it has none.
+func (p *Portal) Host() string { return hostOf(p.pages().URL) }
+
 func (p *Portal) isNamed(host string) bool {
-	return host != "" && strings.EqualFold(host, hostOf(p.pages().URL))
+	return host != "" && strings.EqualFold(host, p.Host())
 }
 
 // certificateFor gives the pinned key to those who come by an address, so that their lines work whatever happens to the name.

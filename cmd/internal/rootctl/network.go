@@ -247,6 +247,10 @@ func networkFields(n *admin.Network) [][2]string {
 	for i := range n.Services {
 		services = append(services, n.Services[i].Name+" at "+joined(n.Services[i].Addresses, " "))
 	}
+	sharedDomain := ""
+	if n.SharedDomain {
+		sharedDomain = yesNo(true)
+	}
 	return [][2]string{
 		{"name", n.Name},
 		{"access", accessText(n)},
@@ -256,7 +260,8 @@ func networkFields(n *admin.Network) [][2]string {
 		{"DNS", strings.TrimSpace(n.DNS.Domain + " " + joined(n.DNS.Servers, " "))},
 		{"services", strings.Join(services, ", ")},
 		{"DNS records", records},
-		{"DNS servers for other names", joined(n.Resolvers, " ")},
+		{"DNS servers for other names", strings.Join(n.ResolverTexts(), " ")},
+		{"shared domain", sharedDomain},
 		{"MTU", fmt.Sprint(n.MTU)},
 		{"broadcast", yesNo(n.Broadcast)},
 		{"multicast limit", fmt.Sprint(n.MulticastLimit)},

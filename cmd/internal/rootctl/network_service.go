@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"strings"
 	"unicode"
@@ -24,18 +23,22 @@ func newNetworkService(e *env) *cobra.Command {
 
 type serviceOptions struct {
 	to, addresses, resolvers, tags []string
-	dns, proxy                     bool
+	dns, proxy, sharedDomain       bool
 }
 
 func (o *serviceOptions) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&o.to, "to", nil, "[PORT=]ADDRESS:PORT[/tcp|/udp][@SERVER]: where servers reach the service; can be repeated")
 	f.BoolVar(&o.dns, "dns", false, "answer DNS queries about the network")
-	f.StringArrayVar(&o.resolvers, "resolver", nil, "DNS server that answers for all other names, or \"off\"; can be repeated")
+	f.StringArrayVar(&o.resolvers, "resolver", nil, "[SUFFIX=]ADDRESS: DNS server for all other names or for a suffix, or \"off\"; can be repeated")
+	f.BoolVar(&o.sharedDomain, "shared-domain", false, "ask the resolver for the names in the network's domain that the network does not have")
 	f.StringArrayVar(&o.addresses, "address", nil, "address of the service in the network (default: a free one); can be repeated")
 	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE: a tag of the rules, for all services of the network; can be repeated")
 	f.BoolVar(&o.proxy, "proxy-protocol", false, "begin connections with a PROXY protocol header, which holds the address of the device")
 }
+
+const serviceResolvers = "A resolver or a target can be a device of the network, or a machine behind a gateway. A policy must allow " +
+	"that, as in \"dns reaches pi on dns\". If the network's domain has public names too, add --shared-domain.\n\n"
 
 const serviceTo = "--to names where servers reach the service, by address and port. Without /tcp or /udp both are forwarded. 80=10.0.0.5:8080 forwards port 80 to another port. " +
 	"10.1.0.5:443@fra1 applies only to server fra1, so each server can use the nearest copy of the service."
@@ -47,7 +50,7 @@ func newServiceAdd(e *env) *cobra.Command {
 		Short: "Add a service",
 		Long: "add offers a service at a free address of the network. A service with the name dns, or with --dns, is the DNS server of the network: it resolves the names of all devices. " +
 			"It refuses other names, unless --resolver names a DNS server that answers for them. Android devices need one: they send all their queries to it.\n\n" +
-			serviceTo,
+			serviceResolvers + serviceTo,
 		Example: "  rootctl network service add home dns\n" +
 			"  rootctl network service add home dns --resolver 9.9.9.9\n" +
 			"  rootctl network service add home web --to 10.0.0.5:443 --to 80=10.0.0.5:8080/tcp\n" +
@@ -78,7 +81,8 @@ func serviceAdd(cmd *cobra.Command, e *env, network, name string, o *serviceOpti
 			return nil
 		}
 		same := was.DNS == s.DNS && was.Proxy == s.Proxy && sameElements(was.Forwards, s.Forwards) && (!given("address") || sameElements(was.Addresses, s.Addresses)) &&
-			(!given("resolver") || sameElements(n.Resolvers, c.Resolvers)) && (!given("tag") || sameElements(n.ServiceTags, c.ServiceTags))
+			(!given("resolver") || sameElements(n.ResolverTexts(), c.ResolverTexts())) &&
+			(!given("shared-domain") || n.SharedDomain == c.SharedDomain) && (!given("tag") || sameElements(n.ServiceTags, c.ServiceTags))
 		if !same {
 			return &userError{
 				what: fmt.Sprintf("network %s has a service %s with other settings: %s", nameOf(n), name, n.ServiceText(was)),
@@ -123,21 +127,9 @@ func flagsOf(c *cobra.Command) string {
 	return b.String()
 }
 
-// warnInside warns if a target is inside the virtual network. Members are not devices of it, so they cannot reach the target.
-func (e *env) warnInside(n *admin.Network, s *admin.NetworkService) {
-	for _, f := range s.Forwards {
-		to, _ := netip.ParseAddrPort(f.To)
-		if slices.ContainsFunc(n.Routes, func(r admin.NetworkRoute) bool { return !r.Via.IsValid() && r.Target.Contains(to.Addr()) }) {
-			e.note("warning: %s is in network %s itself, which servers reach only with a ZeroTier client of their own", to.Addr(), nameOf(n))
-			return
-		}
-	}
-}
-
 // serviceNext describes how devices use a service.
 func (e *env) serviceNext(n *admin.Network, s *admin.NetworkService) {
 	at := s.Addresses[0]
-	e.warnInside(n, s)
 	if !s.DNS {
 		name := at.String()
 		for i := range n.Services {
@@ -183,18 +175,35 @@ func (o *serviceOptions) apply(given func(string) bool, n *admin.Network, s *adm
 			return &userError{what: "--address", err: err, usage: true}
 		}
 	}
-	if !given("resolver") {
-		return nil
+	return o.applyResolvers(given, n, s, c)
+}
+
+func (o *serviceOptions) applyResolvers(given func(string) bool, n *admin.Network, s *admin.NetworkService, c *admin.Change) error {
+	for _, flag := range []string{"resolver", "shared-domain"} {
+		if given(flag) && !s.DNS {
+			return usageError("--%s is for the DNS server of a network, but %s is not a DNS service", flag, s.Name)
+		}
 	}
-	if !s.DNS {
-		return usageError("--resolver is for the DNS server of a network, but %s is not a DNS service", s.Name)
+	resolvers, isShared := n.ResolverTexts(), n.SharedDomain
+	if given("resolver") {
+		words := o.resolvers
+		if len(words) == 1 && (words[0] == "off" || words[0] == "none") {
+			words = nil
+		}
+		if err := c.SetResolvers(n, words); err != nil {
+			return &userError{what: "--resolver", err: err, usage: true}
+		}
+		resolvers = c.ResolverTexts()
 	}
-	c.Mark(&c.Resolvers)
-	if len(o.resolvers) == 1 && (o.resolvers[0] == "off" || o.resolvers[0] == "none") {
-		return nil
+	if given("shared-domain") {
+		c.Mark(&c.SharedDomain)
+		c.SharedDomain, isShared = o.sharedDomain, o.sharedDomain
 	}
-	if c.Resolvers, err = admin.ReadAll(o.resolvers, admin.ParseResolver); err != nil {
-		return &userError{what: "--resolver", err: err, usage: true}
+	if isShared && len(resolvers) == 0 && (given("resolver") || given("shared-domain")) {
+		return &userError{
+			what: "a shared domain needs a resolver for its other names", usage: true,
+			hint: "add one, such as --resolver 9.9.9.9; or end the sharing with --shared-domain=false",
+		}
 	}
 	return nil
 }
@@ -292,14 +301,15 @@ func newServiceSet(e *env) *cobra.Command {
 		Short: "Change a service",
 		Long: "set changes only the settings whose flags you give. --to, --address and --resolver replace the whole list.\n\n" +
 			"Devices see all services of a network as one machine, so the services share their tags. --tag sets one and keeps the " +
-			"others; --tag none removes all.\n\n" + serviceTo,
+			"others; --tag none removes all.\n\n" + serviceResolvers + serviceTo,
 		Example: "  rootctl network service set home dns --resolver 9.9.9.9\n" +
+			"  rootctl network service set home dns --resolver 10.20.0.53 --resolver corp.example=192.168.7.1 --shared-domain\n" +
 			"  rootctl network service set home dns --tag role=server\n" +
 			"  rootctl network service set home web --to 10.0.0.6:443",
 		ValidArgsFunction: e.completeServices(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given, name := cmd.Flags().Changed, strings.ToLower(args[1])
-			if !slices.ContainsFunc([]string{"to", "dns", "resolver", "address", "proxy-protocol", "tag"}, given) {
+			if !slices.ContainsFunc([]string{"to", "dns", "resolver", "shared-domain", "address", "proxy-protocol", "tag"}, given) {
 				return usageError("name what to change, such as --to or --resolver")
 			}
 			before, after, err := e.changeServices(cmd.Context(), args[0], func(n *admin.Network, c *admin.Change) error {
@@ -322,7 +332,6 @@ func newServiceSet(e *env) *cobra.Command {
 			}
 			return e.print(s, nil, func() {
 				e.printf("service %s answers at %s: %s\n", name, joined(s.Addresses, " "), after.ServiceText(s))
-				e.warnInside(after, s)
 			})
 		},
 	}

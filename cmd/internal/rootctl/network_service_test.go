@@ -55,6 +55,10 @@ func (s *oneNetwork) ChangeNetwork(_ context.Context, c *admin.Change) (*admin.N
 			s.n.ServiceTags = c.ServiceTags
 		case "resolvers":
 			s.n.Resolvers = c.Resolvers
+		case "suffix_resolvers":
+			s.n.SuffixResolvers = c.SuffixResolvers
+		case "shared_domain":
+			s.n.SharedDomain = c.SharedDomain
 		}
 	}
 	s.n.Revision++
@@ -98,6 +102,12 @@ func TestServiceCommands(t *testing.T) {
 		{"service add home DNS", "already exists", 0},
 		{"service add home dns --resolver 9.9.9.9", "!hint: to change them: rootctl network service set home dns --resolver 9.9.9.9\n", 0},
 		{"service set home dns --resolver 9.9.9.9", "others from 9.9.9.9:53", 1},
+		{"service set home dns --shared-domain", "names in home.zt (shared), others from 9.9.9.9:53\n", 1},
+		{"service add home dns --shared-domain", "already exists", 0},
+		{"service set home dns --resolver off", "!a shared domain needs a resolver", 0},
+		{"service set home dns --resolver Corp.test=10.20.0.9 --shared-domain=false", "home.zt, others from corp.test=10.20.0.9:53\n", 1},
+		{"service add home dns --resolver corp.test=10.20.0.9", "already exists", 0},
+		{"service install home", `"~corp.test"`, 0},
 		{"service set home dns --resolver off", "names in home.zt\n", 1},
 		{"service set home dns --tag role=server", "names in home.zt (tags role=server)", 1},
 		{"service add home dns --tag role=server", "already exists", 0},
@@ -110,7 +120,7 @@ func TestServiceCommands(t *testing.T) {
 		{"service add home web --to 10.0.0.5:443 --to 10.1.0.5:443/tcp@fra1", "connect to web.home.zt", 1},
 		{"service add home web --to 10.1.0.5:443/tcp@fra1 --to 10.0.0.5:443", "already exists", 0},
 		{"service add home web --to 10.20.0.9:443", "!set home web --to 10.20.0.9:443", 0},
-		{"service set home web --to 80=10.20.0.9:8080 --proxy-protocol", "80=10.20.0.9:8080 (PROXY protocol)\nwarning: 10.20.0.9 is in network home itself", 1},
+		{"service set home web --to 80=10.20.0.9:8080 --proxy-protocol", "80=10.20.0.9:8080 (PROXY protocol)\n", 1},
 		{"service set home web --resolver 9.9.9.9", "!--resolver is for the DNS server", 0},
 		{"service set home ftp --to 10.0.0.5:21", "!has no service ftp\nhint: it has dns, web", 0},
 		{"service list home", "web   10.20.0.2  80=10.20.0.9:8080 (PROXY protocol)", 0},

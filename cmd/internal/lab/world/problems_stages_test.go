@@ -554,6 +554,7 @@ func networkStages() map[*problem.Kind]stage {
 			time.Sleep(2 * time.Minute)
 		}),
 		problem.ServiceTargetDown: testedIn("packetpath/forward", "TestHealth"),
+		problem.ResolverDown:      testedIn("packetpath/forward", "TestResolverHealth"),
 	}
 }
 
