@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,6 +23,49 @@ type Addresses struct {
 	Guessed []netip.Addr `json:"guessed,omitempty"` // those that no operator chose; only they are replaced
 	// Endpoints replaces the endpoints of the join, after a guessed address was replaced.
 	Endpoints []netip.AddrPort `json:"endpoints,omitempty"`
+	Named     NamedAddress     `json:"named,omitzero"`
+}
+
+// NamedAddress is the address in the endpoints that follows a DNS name.
+type NamedAddress struct {
+	Name    string     `json:"name"`
+	Address netip.Addr `json:"address"`
+	// First is the address before the first move, which the configuration may still have.
+	First netip.Addr `json:"first,omitzero"`
+}
+
+// Confirm records that a name leads to an address of the endpoints. It reports whether the record has changed.
+func (n *NamedAddress) Confirm(name string, ip netip.Addr) (changed bool) {
+	before := *n
+	if ip != n.Address { // the operator has set it
+		n.First = netip.Addr{}
+	}
+	n.Name, n.Address = name, ip
+	return *n != before
+}
+
+// Move records that the endpoints have followed the name.
+func (n *NamedAddress) Move(to netip.Addr) { n.First, n.Address = cmp.Or(n.First, n.Address), to }
+
+// Configure returns the endpoints of the configuration, with the address that the name had last.
+func (n *NamedAddress) Configure(endpoints []netip.AddrPort) []netip.AddrPort {
+	if !slices.Contains(addrsOf(endpoints), n.First) { // the operator has set another address since
+		n.First = netip.Addr{}
+	}
+	return ReplaceAddress(endpoints, n.First, n.Address)
+}
+
+// ReplaceAddress returns endpoints with another address in the place of one. Ports and order stay, and no endpoint appears twice.
+func ReplaceAddress(endpoints []netip.AddrPort, old, next netip.Addr) (all []netip.AddrPort) {
+	for _, e := range endpoints {
+		if e.Addr() == old {
+			e = netip.AddrPortFrom(next, e.Port())
+		}
+		if !slices.Contains(all, e) {
+			all = append(all, e)
+		}
+	}
+	return all
 }
 
 // ReadAddresses returns the record, which is empty if there is no file.
@@ -90,11 +134,7 @@ func (a *Addresses) Follow(endpoints []netip.AddrPort, machine Interfaces) []net
 		if !ok {
 			continue
 		}
-		for i, e := range next {
-			if e.Addr() == old {
-				next[i] = netip.AddrPortFrom(successor, e.Port())
-			}
-		}
+		next = ReplaceAddress(next, old, successor)
 		if !slices.Contains(a.Guessed, successor) {
 			a.Guessed = append(a.Guessed, successor)
 		}

@@ -142,6 +142,8 @@ type Invitation struct {
 	ForeignRoots []vl1.Address
 	// Moon is orbited by those devices, so that they relay through the cluster. nil: none.
 	Moon *vl1.World
+	// Job is left on a device that takes the planet. nil: none.
+	Job *Job
 	// MovesFrom is the network that the device leaves for this one. It goes back there if this one does not come up. 0: none.
 	MovesFrom vl2.NetworkID
 
@@ -211,7 +213,7 @@ func (v *Invitation) Shell() string {
 	if n := v.usableNames(); n != nil {
 		names = n.shell()
 	}
-	script := strings.Replace(invitationShell, "@GATEWAY@", v.gatewayShell(), 1)
+	script := strings.NewReplacer("@GATEWAY@", v.gatewayShell(), "@JOB@", v.Job.shell()).Replace(invitationShell)
 	if v.MovesFrom != 0 {
 		script = moveShell
 	}
@@ -224,7 +226,7 @@ func (v *Invitation) PowerShell() string {
 	if len(v.GatewayTo) > 0 {
 		return RefusingPowerShell(OnlyLinux)
 	}
-	script := invitationPowerShell
+	script := strings.Replace(invitationPowerShell, "@JOB@\n", v.Job.fill(jobPowerShell), 1)
 	if v.MovesFrom != 0 {
 		script = movePowerShell
 	}

@@ -41,6 +41,7 @@
   $fault = Get-Fault
   Add-Moon
   Write-Host $answer
+@JOB@
   Write-Undo "zerotier-cli leave $network"
   if ($fault) { throw "The device is authorized, but $fault When that is fixed, run the install command again. It does not count as another use." }
 }

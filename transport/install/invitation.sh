@@ -3,6 +3,7 @@
 
 @JOIN@
 @GATEWAY@
+@JOB@
 # give_up takes back what this run has done.
 give_up() {
   trap : INT TERM
@@ -71,7 +72,7 @@ main() {
   is_gateway=''
   may_be_gateway
   ask check || fail "$answer Nothing was changed."
-  confirm_loss "$1"
+  case " $* " in *' --yes '*) confirm_loss --yes ;; *) confirm_loss '' ;; esac
   if [ -n "$stale" ] && [ -z "$restart" ]; then
     install_planet
     fail "The planet is in $home now, but this command cannot restart ZeroTier here. Restart it, or its container with that directory,
@@ -98,6 +99,7 @@ and run the install command again. The invitation is not used yet."
   stays=1
   keep_after_reboot || stays=''
   printf '%s\n' "$answer"
+  keep_job "$@"
   [ -z "$is_gateway" ] || echo "It forwards to $gateway_ranges."
   undo_after "${is_gateway:+${sudo}sh $gateway_file remove; }$undo_names$shown_cli leave $network"
   [ -z "$fault" ] || fail "The device is authorized, but $fault

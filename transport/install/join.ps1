@@ -103,6 +103,7 @@
     $shared = $what = ''
     if ($done.moon) { $what, $shared = 'moon', "zerotier-cli deorbit $($done.moon)" }
     if (-not $guest -and (Test-Path $backup)) { $what, $shared = 'planet', "Move-Item -Force '$backup' '$file'; Restart-Service ZeroTierOneService" }
+    if ($done.job) { $what, $shared = 'planet', "$($done.job)$shared" }
     $isUnused = "(zerotier-cli listnetworks | Out-String) -match '(?s)^200 (?!.*listnetworks (@CONTROLLERS@))'"
     if ($shared) { $undo += "; if ($isUnused) { $shared } else { 'The $what stays, because another network may need it.' }" }
     Write-Host "This command undoes it all:`n`n  $undo`n"

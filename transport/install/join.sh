@@ -64,7 +64,7 @@ has_address() {
 identify() {
   begin
   set -f # an IPv6 address has brackets
-  joined='' replaced='' guest='' stale='' subnets=''
+  joined='' replaced='' guest='' stale='' subnets='' undo_job=''
   if [ -n "$pid" ]; then await 20 has_address; else has_address; fi # a container may just have started it
   if [ -z "$address" ]; then
     rootd_is_here || fail "ZeroTier does not run: start it${restart:+ with $restart}. Nothing was changed."
@@ -129,10 +129,11 @@ on a host, run modprobe tun."
 }
 
 # undo_after COMMANDS prints a line that runs them, and takes back what boot.sh has done.
-# All networks of the cluster share the planet and the moon, so the line removes these only if ZeroTier lists no such network.
+# All networks of the cluster share the planet and the moon, so the line removes these and the job only if ZeroTier lists no such network.
 undo_after() {
   shared=$undo_moon what=moon
   [ -n "$guest" ] || [ ! -e "$backup" ] || shared=$undo_planet what=planet
+  [ -z "$undo_job" ] || shared="$undo_job${shared:-true}" what=planet
   is_needed="! $shown_cli info >/dev/null || $shown_cli listnetworks | grep -Eq 'listnetworks ($controllers)'"
   set -- "$undo_boot$1${shared:+; if $is_needed; then echo 'The $what stays, because another network may need it.'; else $shared; fi}"
   printf 'This command undoes it all:\n\n  %s\n\n' "$1"

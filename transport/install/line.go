@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// The longest install commands. Each leaves room for the words that skip its question.
+// The longest install commands. Each leaves room for a flag.
 const (
 	// OpenWrt builds BusyBox with FEATURE_EDITING_MAX_LEN=512, so its shell drops what is pasted after 510 characters.
-	maxShellLine = 510 - len(" sh --yes")
+	maxShellLine = 510 - len(" sh --no-job")
 	// Windows passes a command from SSH through cmd.exe, which takes 8,191 characters.
 	maxPowerShellLine = 8191 - len(`powershell.exe -Command "$env:ROOTD_YES = 1; "`)
 )

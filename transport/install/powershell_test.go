@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/install"
@@ -25,14 +26,15 @@ type windows struct {
 	*device
 	url string
 
-	mu       sync.Mutex                // guards what follows
-	networks map[string]map[string]any // the settings of each
-	reports  []string
-	refuses  string // the action at which the member does that
-	silent   bool   // the root does not answer
-	guest    bool   // it has the planet of the upstream
-	orbits   string // the ID of its moon
-	noPort   bool   // the adapter of the new network fails
+	mu        sync.Mutex                // guards what follows
+	networks  map[string]map[string]any // the settings of each
+	reports   []string
+	refuses   string        // the action at which the member does that
+	silent    bool          // the root does not answer
+	guest     bool          // it has the planet of the upstream
+	orbits    string        // the ID of its moon
+	lastHeard time.Duration // how long ago the root has answered
+	noPort    bool          // the adapter of the new network fails
 }
 
 const (
@@ -56,6 +58,11 @@ function Set-DnsClient($InterfaceAlias, $ConnectionSpecificSuffix) {
   if ('ZeroTier One [a7971e720d000001]' -notlike $InterfaceAlias) { throw 'no such adapter' }
   [IO.File]::WriteAllText('ROOT/suffix', $ConnectionSpecificSuffix)
 }
+function New-ScheduledTaskAction($Execute, $Argument) { "$Execute $Argument" }
+function New-ScheduledTaskTrigger { }
+function New-ScheduledTaskSettingsSet { }
+function Register-ScheduledTask($TaskName, $Action) { [IO.File]::WriteAllText('ROOT/task', $Action) }
+function Unregister-ScheduledTask { Remove-Item ROOT/task }
 function Clear-DnsClientCache { }
 function Resolve-DnsName($Name, [switch]$DnsOnly, [switch]$QuickTimeout) {
   if ($Name -ne 'dns.home.zt' -or (Test-Path ROOT/no-dns)) { throw 'DNS name does not exist' }
@@ -123,7 +130,8 @@ func (w *windows) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		if w.guest {
 			root = "778cde7190"
 		}
-		answer = []any{map[string]any{"address": root, "role": "PLANET", "paths": []any{map[string]any{"active": !w.silent}}}}
+		path := map[string]any{"active": !w.silent, "lastReceive": time.Now().Add(-w.lastHeard).UnixMilli()}
+		answer = []any{map[string]any{"address": root, "role": "PLANET", "paths": []any{path}}}
 	case strings.HasPrefix(r.URL.Path, "/moon/"):
 		w.orbits = last
 	case last == "network":

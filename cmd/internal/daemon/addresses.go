@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,9 +21,15 @@ import (
 type ownAddresses struct {
 	m        *member
 	sockets  []udp.SourceSetter
-	record   datadir.Addresses
-	unsaved  bool // the record differs from its file
 	problems atomic.Pointer[[]problem.Problem]
+
+	mu      sync.Mutex // guards the following fields, and the changes of the endpoints
+	record  datadir.Addresses
+	unsaved bool // the record differs from its file
+
+	// Only [ownAddresses.watchName] uses the following fields.
+	left   netip.Addr // the address before the last move of the name
+	leftAt time.Time
 }
 
 // listenForClients opens a socket for clients, and keeps it for [ownAddresses.setSources].
@@ -49,7 +56,7 @@ func (m *member) startEndpoints() []netip.AddrPort {
 	}
 	o.unsaved = len(o.record.Guessed) > 0
 	o.record.Guessed, o.record.Endpoints = nil, nil // the operator has chosen
-	return m.cfg.Endpoints
+	return o.record.Named.Configure(m.cfg.Endpoints)
 }
 
 // listensEverywhere reports whether all sockets for clients serve any address that the machine may get.
@@ -80,6 +87,8 @@ func (o *ownAddresses) check(ctx context.Context) {
 	if err != nil {
 		return // the next check may work
 	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	c := o.m.cluster
 	c.Network.ObserveMachine(machine.All)
 	o.setSources(machine) // first, because follow may wait for the log
@@ -185,4 +194,9 @@ func (o *ownAddresses) lost() []problem.Problem {
 		return *p
 	}
 	return nil
+}
+
+// isGone reports whether the last check has found that the machine has lost an address. Any goroutine may call it.
+func (o *ownAddresses) isGone(ip netip.Addr) bool {
+	return slices.ContainsFunc(o.lost(), func(p problem.Problem) bool { return p.Subject == ip.String() })
 }

@@ -32,6 +32,9 @@ func (m *member) newPortal() *portal.Portal {
 	}
 	o.SeenAt = m.upstream.PublicAddress
 	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
+	if m.addresses != nil {
+		o.IsGone = m.addresses.isGone
+	}
 	o.Session = m.cfg.Console.Session
 	o.Check = m.cfg.Pages.Check && m.process != nil // in tests, members share a process and have no real network
 	if c := &m.cfg.Console; c.Certificate != "" {

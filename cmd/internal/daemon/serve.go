@@ -111,6 +111,7 @@ func (m *member) serveWithLog(ctx, running context.Context, answers answers, reg
 	frontendsToken := m.frontendsToken() // its file must exist when rootd is ready
 	if m.addresses != nil {
 		g.Go(m.onceServing(serving, m.addresses.run))
+		g.Go(m.onceServing(serving, m.addresses.watchName))
 	}
 	g.Go(func() error { return m.reporter.Run(proposing) })
 	g.Go(func() error {

@@ -17,6 +17,7 @@ type server struct {
 	v4, v6 netip.AddrPort
 	more   []netip.AddrPort // its further endpoints, such as that in its LAN
 	former netip.AddrPort   // the endpoint that v4 has replaced: see [server.moveTo]
+	gone   netip.Addr       // an address of its endpoints that it has lost
 	down   bool
 }
 
@@ -27,11 +28,16 @@ func (p *Portal) Links(path string) (all []install.Link, err error) {
 	if err != nil {
 		return nil, err
 	}
-	all = linksOf(append([]server{p.ownServer()}, p.otherServers()...), path, key.pin)
+	own := p.ownServer()
+	all = linksOf(append([]server{own}, p.otherServers()...), path, key.pin)
 	r := p.lastReach()
 	if name, ok := p.nameLink(r.ownKey); ok {
 		name.URL += path
 		all = withName(all, name, r.nameFails() && r.address != nil && r.address.err == nil)
+	}
+	if len(all) == 0 && own.gone.IsValid() {
+		return nil, admin.Refuse("", fmt.Sprintf("devices cannot reach this server: it no longer has its address %s", own.gone),
+			"set the new one in endpoints, and restart rootd")
 	}
 	if len(all) == 0 {
 		return nil, admin.Refuse("", "devices cannot reach this server by HTTPS: it has no TCP port for them",
@@ -119,7 +125,20 @@ func (p *Portal) ownServer() server {
 	if p.o.SeenAt != nil && p.o.BehindNAT(s.v4.Addr()) {
 		s.moveTo(p.o.SeenAt())
 	}
+	if p.o.IsGone != nil {
+		s.drop(p.o.IsGone)
+	}
 	return s
+}
+
+// drop removes the addresses that are gone.
+func (s *server) drop(isGone func(netip.Addr) bool) {
+	for _, at := range []*netip.AddrPort{&s.v4, &s.v6} {
+		if at.IsValid() && isGone(at.Addr()) {
+			s.gone, *at = at.Addr(), netip.AddrPort{}
+		}
+	}
+	s.more = slices.DeleteFunc(s.more, func(at netip.AddrPort) bool { return isGone(at.Addr()) })
 }
 
 // moveTo puts the address first that the router of the server has now. The endpoint keeps a link, because a router may have several.

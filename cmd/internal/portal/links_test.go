@@ -89,3 +89,11 @@ func TestLinksFollowTheRouter(t *testing.T) {
 		}
 	}
 }
+
+func TestLinksOmitALostAddress(t *testing.T) {
+	s := serverOf("203.0.113.1", "2001:db8::1", "203.0.113.2")
+	s.drop(func(ip netip.Addr) bool { return ip == netip.MustParseAddr("203.0.113.1") })
+	if got, want := hostsOf(s.links("/i/code", "pin")), "[2001:db8::1]/code, 203.0.113.2/code"; got != want {
+		t.Errorf("links to %s, want %s", got, want)
+	}
+}

@@ -32,6 +32,8 @@ type Options struct {
 	ListensIPv6 func() netip.AddrPort
 	// SeenAt returns the address at which other roots see this member now, or the zero value. It may be nil.
 	SeenAt func() netip.Addr
+	// IsGone reports whether an endpoint has an address that this member has lost. It may be nil.
+	IsGone func(netip.Addr) bool
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
 	// RelayMoon returns the moon that those devices should orbit, or nil.
@@ -78,6 +80,7 @@ type Portal struct {
 type pinnedKey struct {
 	certificate *tls.Certificate
 	pin         string
+	links       *install.Links // serves the planet to the jobs of devices
 }
 
 // New returns a portal. Call it before the packet path runs.
@@ -90,12 +93,13 @@ func New(o Options) *Portal {
 	p.Admission = admission.New(admission.Options{Log: c, Identity: o.Identity, Networks: o.Networks.Admin(), Pages: p, Audit: c, Logger: o.Logger})
 	c.SetTokenParents(p.Admission)
 	p.pinned = sync.OnceValues(func() (*pinnedKey, error) {
-		links, err := install.NewLinks(o.Identity.SecretString(), nil, o.Logger)
+		// A device that is cut off fetches the planet twice a minute, which would fill the log.
+		links, err := install.NewLinks(o.Identity.SecretString(), p.currentPlanet, slog.New(slog.DiscardHandler))
 		if err != nil {
 			return nil, err
 		}
 		certificate, pin, err := links.Certificate()
-		return &pinnedKey{certificate, pin}, err
+		return &pinnedKey{certificate, pin, links}, err
 	})
 	p.certificate = acme.New(acme.Options{
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, AddressKey: p.pinnedPrivateKey, Logger: o.Logger,

@@ -72,6 +72,13 @@ func (p *Portal) check(ctx context.Context, maxAge time.Duration) {
 	}
 }
 
+// IsServedAtName fetches the pages now, and reports whether this cluster has answered at their name.
+func (p *Portal) IsServedAtName(ctx context.Context) bool {
+	p.check(ctx, 0)
+	r := p.lastReach()
+	return r.name != nil && r.name.err == nil
+}
+
 // judge sets the problem. The name counts if there is one, because browsers and sign-in have no other way.
 func (r *reach) judge(own []install.Link, behindNAT func(netip.Addr) bool) {
 	result, url := r.name, r.of.URL

@@ -131,7 +131,7 @@ func (p *Portal) scriptOf(r *http.Request, v *records.Invitation) (*install.Invi
 	}
 	script := &install.Invitation{World: s.Planet.World, Network: n.ID, Names: names.Setup(n)}
 	script.ForeignRoots, script.MovesFrom = p.o.ForeignRoots(), v.MovesFrom
-	script.Moon = p.o.RelayMoon()
+	script.Moon, script.Job = p.o.RelayMoon(), p.job()
 	script.GatewayTo, script.SiteToSite, script.NoMasquerade = v.GatewayTo, v.SiteToSite, v.NoMasquerade
 	script.Hops, script.Probers = gateway.AddressesFor(s, v.Network, v.GatewayTo)
 	if at := p.o.Listens(); at.Addr().Is4() {

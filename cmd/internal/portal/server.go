@@ -80,6 +80,7 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages.HandleFunc("GET /pages.css", serveStyle)
 	pages.HandleFunc("GET "+checkPath, p.serveCheck)
 	pages.HandleFunc("GET /i/page.js", serveScript)
+	pages.HandleFunc("GET "+planetPath+"/{token}/planet", p.servePlanet)
 	pages.HandleFunc("GET /i/{code}/progress", p.showProgress)
 	pages.HandleFunc("GET /i/{code}", p.showInvitation)
 	pages.HandleFunc("POST /i/{code}", p.redeemByForm)

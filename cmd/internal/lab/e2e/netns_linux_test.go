@@ -86,6 +86,10 @@ func isolatedAsRoot(t *testing.T, programs []string, build func() string) (b bin
 				run(t, "mount -t tmpfs -o mode=755 tmpfs "+private)
 			}
 		}
+		const crontab = "/usr/bin/crontab" // with it, install commands would leave their jobs on the real machine
+		if _, err := os.Stat(crontab); err == nil {
+			run(t, "mount --bind /dev/null "+crontab)
+		}
 	}
 	return b, inside
 }
