@@ -35,8 +35,8 @@ func (w *worker) whois(s *session.Session, at *session.Path, p vl1.Packet, from 
 			continue
 		}
 		id, ok := w.identity(a)
-		if u := w.root.upstream.Load(); !ok && u != nil && (*u).Forwards() && w.Budget == core.Unlimited && !w.Refuses(s.ID.Address) {
-			id, ok = (*u).LookUp(a)
+		if !ok && w.Budget == core.Unlimited && !w.Refuses(s.ID.Address) {
+			id, ok = w.foreignIdentity(s.ID.Address, a)
 		}
 		if !ok {
 			w.Inc(WhoisUnknown)

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	"github.com/rootd/rootd/packetpath/internal/limiter"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // Rescuer is the former name of [Failover].
@@ -57,3 +58,14 @@ func NewPairTable(slots int) *PairTable { return limiter.NewPairTable(slots) }
 //
 // Deprecated: This is a detail of the packet path, and has no exported replacement.
 type ReplayWindow = limiter.ReplayWindow
+
+// Gathered returns the answer to a MULTICAST_GATHER, or nil if this member knows nobody in the group.
+//
+// Deprecated: Use [Wire.Members].
+func (x Wire) Gathered(request vl1.Packet, g *vl1.Gather) vl1.Packet {
+	total, members := x.w.groups.Gathered(request.Source(), g, x.w.gathered[:0])
+	if len(members) == 0 {
+		return nil
+	}
+	return vl1.AppendOKGather(x.Packet(request.Dest(), request.Source(), vl1.VerbOK), request.ID(), g.Group, uint32(total), members)
+}

@@ -92,9 +92,11 @@ func (w *worker) introduceAcross(source, dest vl1.Address, at table.MemberID, fr
 
 func (w *worker) notifyIntroduce(member table.MemberID, flags byte, to, about vl1.Address, where netip.AddrPort) {
 	var space [32]byte
-	b := append(space[:0], flags)
-	b = about.Append(to.Append(b))
-	w.Notify(member, core.KindIntroduce, vl1.AppendEndpoint(b, where))
+	w.Notify(member, core.KindIntroduce, appendIntroduce(space[:0], flags, to, about, where))
+}
+
+func appendIntroduce(b []byte, flags byte, to, about vl1.Address, where netip.AddrPort) []byte {
+	return vl1.AppendEndpoint(about.Append(to.Append(append(b, flags))), where)
 }
 
 // introducedByMember handles a [core.KindIntroduce].

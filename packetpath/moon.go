@@ -46,9 +46,7 @@ func (w *worker) relayAsMoon(u Upstream, dest vl1.Address, b []byte, hopByte int
 		w.Inc(AccessRefused)
 		return true
 	}
-	rate := w.relayRate(sender)
-	isWithinRate := rate == 0 || budget.Take(w.Now, len(b), rate, max(int(rate), len(b))) || w.LimitedPeer(LimitRelayTo, sender)
-	if !isWithinRate || !w.mayRelay(b, from) {
+	if !w.takeRelayBudget(budget, sender, b) || !w.mayRelay(b, from) {
 		w.Inc(RelayLimited)
 		return true
 	}

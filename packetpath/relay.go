@@ -37,7 +37,6 @@ func (w *worker) relayHead(p vl1.Packet, from session.Origin) {
 // relay sends b to its destination, whose address is in bytes 8 to 12 of packets and fragments. It changes only the hop count. It returns
 // the session of the destination, or nil if b was not sent, or was sent to an endpoint that only the log has.
 func (w *worker) relay(b []byte, hopByte int, from session.Origin) *session.Session {
-	r := w.root
 	if b[hopByte]&7 >= core.MaxHops { // before the increment, or 7 would become 0
 		w.Inc(RelayHopLimit)
 		return nil
@@ -47,9 +46,16 @@ func (w *worker) relay(b []byte, hopByte int, from session.Origin) *session.Sess
 		w.loopBack(b, hopByte, from)
 		return nil
 	}
-	if u := r.upstream.Load(); u != nil && w.relayAsMoon(*u, dest, b, hopByte, from) {
-		return nil
+	if u := w.root.upstream.Load(); u != nil {
+		if w.relayBetweenPlanets(dest, b, hopByte, from) || w.relayAsMoon(*u, dest, b, hopByte, from) {
+			return nil
+		}
 	}
+	return w.relayToPeer(dest, b, hopByte, from)
+}
+
+// relayToPeer is [worker.relay] for a destination on the root's own planet, or an unknown one.
+func (w *worker) relayToPeer(dest vl1.Address, b []byte, hopByte int, from session.Origin) *session.Session {
 	if w.Guard != nil && w.blocksRelay(b, hopByte, from) {
 		return nil
 	}
@@ -82,12 +88,17 @@ func (w *worker) relay(b []byte, hopByte int, from session.Origin) *session.Sess
 }
 
 func (w *worker) pass(b []byte, hopByte int, to session.Origin) {
+	b[hopByte]++ // below core.MaxHops, so there is no carry into the flags
+	w.post(b, hopByte, to)
+}
+
+// post is like [worker.pass], but leaves the hop count as it is.
+func (w *worker) post(b []byte, hopByte int, to session.Origin) {
 	w.Inc(Relayed)
 	w.Add(RelayedBytes, len(b))
 	if w.watches != nil {
 		w.showRelayed(b, hopByte == headHops)
 	}
-	b[hopByte]++ // below core.MaxHops, so there is no carry into the flags
 	w.Post(to, b)
 }
 
@@ -97,13 +108,18 @@ func (w *worker) mayRelay(b []byte, from session.Origin) bool {
 }
 
 func (w *worker) mayRelayTo(s *session.Session, b []byte) bool {
-	limit := w.relayRate(s.ID.Address)
+	return w.takeRelayBudget(&s.Relay, s.ID.Address, b)
+}
+
+// takeRelayBudget applies the limit of the bytes that are relayed for a device.
+func (w *worker) takeRelayBudget(budget *Bucket, device vl1.Address, b []byte) bool {
+	limit := w.relayRate(device)
 	if limit == 0 {
-		s.Relay.Touch(w.Now) // for Root.Relaying
+		budget.Touch(w.Now) // for Root.Relaying
 		return true
 	}
 	burst := max(int(limit), len(b)) // a low rate lets large packets through, too, but fewer
-	return s.Relay.Take(w.Now, len(b), limit, burst) || w.LimitedPeer(LimitRelayTo, s.ID.Address)
+	return budget.Take(w.Now, len(b), limit, burst) || w.LimitedPeer(LimitRelayTo, device)
 }
 
 // relayAcross sends a packet to the member that has its receiver. Only that member counts the hop.
@@ -228,7 +244,9 @@ func (c *Receiver) Deliver(peer vl1.Address, b []byte) {
 		return
 	}
 	if u := w.root.upstreamOf(peer); u != nil {
-		u.Deliver(Wire{w}, peer, b)
+		if !w.deliverToPhone(b, hopByte) {
+			u.Deliver(Wire{w}, peer, b)
+		}
 		return
 	}
 	var at *session.Path
@@ -275,7 +293,9 @@ func (w *worker) handleMessage(member table.MemberID, kind byte, body []byte) {
 	case core.KindGather:
 		w.groups.GatherForMember(member, body)
 	case core.KindGathered:
-		w.groups.GatheredAtMember(body)
+		w.gatheredAtMember(body)
+	case core.KindCall:
+		w.call(body)
 	case core.KindMain:
 		w.handoffs.MainPath(body)
 	case core.KindPartners:

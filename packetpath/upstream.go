@@ -7,7 +7,6 @@ import (
 
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
-	"github.com/rootd/rootd/packetpath/internal/multicast"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -239,16 +238,6 @@ func (x Wire) Serve(device vl1.Identity, p vl1.Packet, from Origin) {
 	default:
 		w.Inc(Ignored)
 	}
-}
-
-// Gathered returns the answer to a MULTICAST_GATHER, or nil if this member knows nobody in the group.
-func (x Wire) Gathered(request vl1.Packet, g *vl1.Gather) vl1.Packet {
-	var space [multicast.MaxGathered]vl1.Address
-	total, members := x.w.groups.Gathered(request.Source(), g, space[:0])
-	if len(members) == 0 {
-		return nil
-	}
-	return vl1.AppendOKGather(x.Packet(request.Dest(), request.Source(), vl1.VerbOK), request.ID(), g.Group, uint32(total), members)
 }
 
 // isUpstreamRoot reports whether a root belongs to the upstream, to which only one member speaks.

@@ -35,6 +35,7 @@ type worker struct {
 	groups   multicast.Worker
 
 	plain       []byte // a decompressed payload
+	gathered    [multicast.MaxGathered]vl1.Address
 	ahead       ahead
 	watches     *[]*watch // at the start of this batch; nil: none
 	queued      bool      // this worker may run expensive steps: it does not read from a socket
@@ -339,7 +340,9 @@ func (w *worker) verb(s *session.Session, at *session.Path, p vl1.Packet, from s
 	case vl1.VerbMulticastLike:
 		w.groups.Like(s.ID.Address, p)
 	case vl1.VerbMulticastGather:
-		w.groups.Gather(s, p, from)
+		if w.groups.Gather(s, p, from) {
+			w.seekPhones(s.ID.Address, p)
+		}
 	case vl1.VerbNetworkConfigRequest:
 		w.networkConfig(s, p, from)
 	case vl1.VerbUserMessage:

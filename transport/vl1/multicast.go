@@ -12,6 +12,12 @@ type Group struct {
 	ADI     uint32
 }
 
+// ResolvesAddress reports whether the group is the one for ARP of an IPv4 address, or for neighbour discovery of an IPv6 address.
+func (g *Group) ResolvesAddress() bool {
+	isForARP := g.ADI != 0 && g.MAC == [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}
+	return isForARP || [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff}
+}
+
 // Append appends the group as it is on the wire.
 func (g *Group) Append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, g.Network)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/rootd/rootd/cmd/internal/crossplanet"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
@@ -58,6 +59,11 @@ type device struct {
 	orbits     bool  // it has the relay moon
 	repelled   bool  // the answer to its last HELLO has made the moon seem far
 	orbitDueAt int64 // see [loop.keepOrbit]
+
+	askedWhois int64 // when it last used the moon as its nearest root
+
+	pairs    *crossplanet.Pairs // with the clients of the root; nil once it is forgotten
+	testedAt int64              // see [Node.testNewPath]
 
 	unconfirmed []vl1.Packet // pushes on the main path since its last answer, not sealed
 	housekeeping
@@ -126,7 +132,7 @@ func (l *loop) add(id vl1.Identity) *device {
 		atomic.AddUint64(&l.counters.Dropped, 1)
 		return nil
 	}
-	d := &device{id: id, added: l.now, due: l.now}
+	d := &device{id: id, added: l.now, due: l.now, pairs: l.pairs.Open(id.Address)}
 	if !l.w.UsesRoot(id.Address) {
 		d.foreign.Store(true)
 		l.w.EndSession(id.Address)
@@ -155,6 +161,8 @@ func (l *loop) addStranger(d *device) {
 // forget removes a device. It is called with its lock held.
 func (l *loop) forget(d *device) {
 	l.setHome(d, 0)
+	l.pairs.Close(d.pairs)
+	d.pairs = nil
 	l.devices.Delete(d.id.Address)
 	heap.Remove(&l.schedule, d.slot)
 }

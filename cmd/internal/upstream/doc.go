@@ -24,6 +24,7 @@
 //	news.go      messages between members
 //	forward.go   packets of the root's own clients for the foreign planet
 //	moon.go      relays for the devices that orbit the cluster
+//	computers.go joins its devices with the clients of the root
 //	status.go    what operators see
 //
 // Readers of the packet path handle the packets of known devices themselves, under the lock of the device. All else is done by the goroutine

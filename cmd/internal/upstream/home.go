@@ -163,6 +163,9 @@ func (l *loop) reportToHome(d *device) {
 		}
 		l.tell(d.Home, &message{Device: news})
 	}
+	if d.remind {
+		l.tellPairs(d, true, func(m *message) { l.tell(d.Home, m) })
+	}
 	d.measured, d.strayed, d.remind = false, 0, false
 }
 
@@ -183,16 +186,18 @@ func (l *loop) visitAtHome(d *device) (due int64, keep bool) {
 		l.handOver(d, to)
 		return l.now, true
 	}
-	due = min(l.keepMainPath(d), l.pin(d), l.sendInvitation(d), l.survey(d), l.keepOrbit(d), l.now+visitEvery)
+	due = min(l.keepMainPath(d), l.pin(d), l.sendInvitation(d), l.survey(d), l.keepOrbit(d), l.joinComputers(d), l.now+visitEvery)
 	if d.Endpoint = (netip.AddrPort{}); d.main != nil {
 		d.Endpoint = d.main.Endpoint()
 	}
+	isUnknownToSome := d.announceAt == 0
 	if d.online && (l.now >= d.announceAt || d.placement != d.announced) {
 		l.tellAll(&message{Device: newsOf(d)})
 		d.announced, d.announceAt = d.placement, l.now+announceEvery
 	}
 	if d.online {
 		due = min(due, d.announceAt)
+		l.tellPairs(d, isUnknownToSome, l.tellAll)
 	}
 	return due, true
 }

@@ -78,6 +78,7 @@ func (n *Node) answerWhois(w packetpath.Wire, d *device, c *contact, at *path, p
 	if err != nil || at == nil || !at.confirmed {
 		return
 	}
+	d.askedWhois = w.Now()
 	if !d.orbits { // its next HELLO may be minutes away
 		d.orbits = true
 		n.wake(d)

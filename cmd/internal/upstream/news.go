@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rootd/rootd/fsm/table"
+	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -19,6 +20,7 @@ type message struct {
 	Identity *vl1.Identity `json:"identity,omitempty"` // its answer, which is not validated
 
 	Device *deviceNews `json:"device,omitempty"`
+	Pairs  *pairNews   `json:"pairs,omitempty"`
 
 	Left vl1.Address `json:"left,omitzero"`  // a device that is offline, or on the cluster's own planet
 	Term int64       `json:"term,omitempty"` // in which it went offline; 0: it is on the own planet
@@ -61,9 +63,11 @@ func (n *Node) FromMember(member table.MemberID, body []byte) {
 	offer(n, n.messages, envelope{member, bytes.Clone(body)})
 }
 
-func (l *loop) tell(member table.MemberID, m *message) {
+func (l *loop) tell(member table.MemberID, m *message) { tell(l.w, member, m) }
+
+func tell(w packetpath.Wire, member table.MemberID, m *message) {
 	body, _ := json.Marshal(m) // plain data
-	l.w.Notify(member, body)
+	w.Notify(member, body)
 }
 
 func (l *loop) tellAll(m *message) {
@@ -94,6 +98,8 @@ func (l *loop) heardMember(e envelope) {
 		l.found(*m.Identity)
 	case m.Device != nil:
 		l.heardOfDevice(e.from, m.Device)
+	case m.Pairs != nil:
+		l.heardOfPairs(m.Pairs)
 	case m.Left != 0:
 		if d := l.device(m.Left); d != nil {
 			d.mu.Lock()
@@ -203,6 +209,7 @@ func (l *loop) heardFromOther(d *device, member table.MemberID, news *deviceNews
 		d.strayed, d.needed = news.Strayed, l.now
 		if news.Via.IsValid() {
 			d.Via = news.Via
+			d.pairs.NoteLostPaths()
 		}
 	}
 	if news.RTT == 0 || !slices.Contains(l.members.available, member) {

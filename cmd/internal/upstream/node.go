@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rootd/rootd/cmd/internal/crossplanet"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -33,6 +34,7 @@ type Node struct {
 	report   atomic.Pointer[report] // the last one of a speaker; nil: none
 	devices  sync.Map               // vl1.Address to *device
 	homed    atomic.Int64           // devices whose home is this member
+	pairs    crossplanet.Table
 
 	fromRoots  chan arrival     // authentic packets of foreign roots
 	unkeyed    chan arrival     // packets that need a key agreement
@@ -211,6 +213,7 @@ func (l *loop) watch() {
 	l.speak()
 	l.expireQuestions()
 	l.callDevices()
+	l.pairs.Trim()
 }
 
 func (l *loop) configure(next *config) {
@@ -229,6 +232,7 @@ func (l *loop) forgetAll() {
 		d.mu.Unlock()
 	}
 	l.rollCall = rollCall{}
+	l.pairs.Clear()
 }
 
 func (l *loop) visitDue() {

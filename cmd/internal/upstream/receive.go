@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/rootd/rootd/cmd/internal/crossplanet"
 	"github.com/rootd/rootd/packetpath"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -104,7 +105,7 @@ func (n *Node) handle(w packetpath.Wire, d *device, a arrival) (known, mine bool
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := d.contact(p.Dest())
-	if c == nil {
+	if c == nil || d.pairs == nil {
 		return false, false
 	}
 	isHello := p.Suite() == vl1.SuitePoly1305
@@ -257,6 +258,10 @@ func (n *Node) hello(w packetpath.Wire, d *device, c *contact, a arrival) bool {
 	if at != nil && h.SentTo.IsValid() {
 		at.sentTo = h.SentTo
 	}
+	if at != nil && at == d.main {
+		d.pairs.NoteHello(crossplanet.Hello{ID: a.packet.ID(), Clock: h.Clock}, w.Now())
+		n.wakeForPairs(d)
+	}
 	ok := w.OKHello(&h, a.from)
 	if c.own == n.config.Load().identities[0].Address {
 		n.noteOrbit(w, d, &h, &ok, a.via.IsValid() || at != nil && at.confirmed)
@@ -297,9 +302,10 @@ func (n *Node) gather(w packetpath.Wire, d *device, c *contact, a arrival) {
 	if record, ok := n.cluster.View().State().Networks.Device(vl2.NetworkID(g.Group.Network), d.id.Address); !ok || !record.Authorized {
 		return
 	}
-	if answer := w.Gathered(a.packet, &g); answer != nil {
-		n.send(w, d, c, answer, a.from)
+	if a.via.IsValid() {
+		d.pairs.NoteLostPaths()
 	}
+	n.answerGather(w, d, crossplanet.Question{To: c.own, ID: a.packet.ID(), Group: g.Group}, w.Members(a.packet, &g), a.from)
 }
 
 // serve passes a packet that concerns a network to the controller or the services.
@@ -315,6 +321,9 @@ func (n *Node) serve(w packetpath.Wire, d *device, c *contact, at *path, a arriv
 	}
 	if now := w.Now(); needed {
 		d.needed = now
+		if a.via.IsValid() {
+			d.pairs.NoteLostPaths()
+		}
 		if at != nil && at.confirmed && at != d.main { // requests and frames show which path the client uses
 			d.main = at
 			n.wake(d)

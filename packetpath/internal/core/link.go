@@ -53,6 +53,7 @@ type LinkSender interface {
 //	doubted    addresses of another root that miss the probes of this member (package otherroots)
 //	reached    the answer: those of them that this member reaches
 //	hello      peer 5 | ms since its regular HELLO 4, for a member that may serve it next; from feature level 8 on
+//	call       peer 5 | identity of a device of the upstream | a HELLO of that device, or nothing; from feature level 8 on
 //	sample     peer 5 | family | round trip in ms 2: the result of a probe; from feature level 6 on
 const (
 	KindIntroduce  byte = 1
@@ -92,12 +93,13 @@ const (
 	KindStandbyLongPause byte = 32
 	KindTurned           byte = 33
 	KindHelloAge         byte = 34
+	KindCall             byte = 35
 )
 
 // BundleLevel is the first feature level whose members read [KindBundle].
 const BundleLevel = 7
 
-// LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause], [KindTurned] and [KindHelloAge].
+// LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause], [KindTurned], [KindHelloAge] and [KindCall].
 const LatestKindsLevel = 8
 
 // Flags of [KindIntroduce].

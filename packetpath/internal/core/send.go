@@ -77,6 +77,13 @@ func (w *Worker) SendPlain(to session.Origin, p vl1.Packet) {
 	w.Post(to, p)
 }
 
+// SendCopy sends a copy of an armored packet that fits into one datagram.
+func (w *Worker) SendCopy(to session.Origin, p vl1.Packet, hops uint8) {
+	c := append(w.Packet(p.Dest(), vl1.VerbNop)[:0], p...)
+	c.SetHops(hops)
+	w.SendPlain(to, c)
+}
+
 // Seal encrypts p for the peer of the session, sends it, and returns the packet ID as sent.
 func (w *Worker) Seal(to session.Origin, s *session.Session, p vl1.Packet) uint64 {
 	if !w.SendsToLeaving && s.Away(to.Addr.Addr(), w.Now) {

@@ -49,16 +49,16 @@ type Worker struct {
 // gatheredHead is the length of a [core.KindGathered] without its members: the asker, the ID of its request, the group and its size.
 const gatheredHead = vl1.AddressLen + 8 + vl1.GroupLen + 4
 
-// Gather answers with members of a multicast group.
-func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) {
+// Gather answers with members of a multicast group. It returns false if the request is malformed or beyond the limit.
+func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) bool {
 	g, err := vl1.DecodeMulticastGather(p)
 	if err != nil {
 		w.Inc(stats.BadPacket)
-		return
+		return false
 	}
 	r := w.newRequest(s.ID.Address, &g, w.answersFor(s))
 	if !w.takeGathers(s, 1) {
-		return
+		return false
 	}
 	if w.Budget == core.Unlimited {
 		w.gatherAtHome(&r, p.ID())
@@ -67,18 +67,19 @@ func (w *Worker) Gather(s *session.Session, p vl1.Packet, from session.Origin) {
 	for answer := range maxAnswers {
 		total, members := w.members(&r, answer, space[:0])
 		if len(members) == 0 {
-			return
+			break
 		}
 		w.chargeGathered(s, len(members))
 		reply := vl1.AppendOKGather(w.Packet(s.ID.Address, vl1.VerbOK), p.ID(), g.Group, uint32(total), members)
 		if !w.Answer(from, s, reply) {
-			return
+			break
 		}
 		w.Inc(stats.GatherAnswered)
 		if len(members) < w.answerSize() {
-			return
+			break
 		}
 	}
+	return true
 }
 
 // takeGathers takes n tokens of a peer's limit for GATHERs. With n = 0, it only checks that the peer has no debt.
@@ -126,6 +127,12 @@ func homes(state *fsm.State, g *vl1.Group) (first, second table.MemberID) {
 	return first, second
 }
 
+// AskHomes asks the homes of a group for as many members as fit into one answer, on behalf of a device without a session.
+func (w *Worker) AskHomes(asker vl1.Address, requestID uint64, g *vl1.Gather) {
+	r := w.newRequest(asker, g, 1)
+	w.gatherAtHome(&r, requestID)
+}
+
 // gatherAtHome asks the homes of the group. This member passes each of their answers to the client as one more OK.
 func (w *Worker) gatherAtHome(r *request, requestID uint64) {
 	state, g := w.View.State(), &r.group
@@ -167,12 +174,33 @@ func (w *Worker) GatherForMember(from table.MemberID, b []byte) {
 	}
 }
 
-// GatheredAtMember passes a [core.KindGathered] on to the client that has asked.
-func (w *Worker) GatheredAtMember(b []byte) {
+// Gathered is the content of a [core.KindGathered].
+type Gathered struct {
+	Asker     vl1.Address
+	RequestID uint64
+	Group     vl1.Group
+	Total     uint32
+	Members   []vl1.Address
+}
+
+// DecodeGathered reads a [core.KindGathered]. It appends at most [MaxGathered] members to space.
+func DecodeGathered(b []byte, space []vl1.Address) (g Gathered, ok bool) {
 	if len(b) < gatheredHead {
-		return
+		return g, false
 	}
-	s := w.Sessions.Get(vl1.AddressFrom(b))
+	g = Gathered{
+		Asker: vl1.AddressFrom(b), RequestID: binary.BigEndian.Uint64(b[5:]), Group: vl1.GroupList(b[13:]).At(0),
+		Total: binary.BigEndian.Uint32(b[31:]), Members: space,
+	}
+	for m := b[gatheredHead:]; len(m) >= vl1.AddressLen && len(g.Members) < MaxGathered; m = m[vl1.AddressLen:] {
+		g.Members = append(g.Members, vl1.AddressFrom(m))
+	}
+	return g, true
+}
+
+// GatheredAtMember passes a [core.KindGathered] on to the client that has asked.
+func (w *Worker) GatheredAtMember(g *Gathered) {
+	s := w.Sessions.Get(g.Asker)
 	if s == nil {
 		return
 	}
@@ -180,19 +208,12 @@ func (w *Worker) GatheredAtMember(b []byte) {
 	if at == nil {
 		return
 	}
-	var space [MaxGathered]vl1.Address
-	members := space[:0]
-	for m := b[gatheredHead:]; len(m) >= vl1.AddressLen && len(members) < len(space); m = m[vl1.AddressLen:] {
-		members = append(members, vl1.AddressFrom(m))
-	}
 	isAllowed := w.takeGathers(s, 0) // the peer may have sent many requests before the first answer was charged
-	w.chargeGathered(s, len(members))
+	w.chargeGathered(s, len(g.Members))
 	if !isAllowed {
 		return
 	}
-	p := w.Packet(s.ID.Address, vl1.VerbOK)
-	p = vl1.AppendOKGather(p, binary.BigEndian.Uint64(b[5:]), vl1.GroupList(b[13:]).At(0), binary.BigEndian.Uint32(b[31:]), members)
-	w.Seal(at.Origin, s, p)
+	w.Seal(at.Origin, s, vl1.AppendOKGather(w.Packet(s.ID.Address, vl1.VerbOK), g.RequestID, g.Group, g.Total, g.Members))
 	w.Inc(stats.GatherAnswered)
 }
 
@@ -202,7 +223,7 @@ func (w *Worker) resolver(g *vl1.Group, asks vl1.Address) (vl1.Address, bool) {
 	state := w.View.State()
 	nets, id := state.Networks, vl2.NetworkID(g.Network)
 	if !isForARP(g) {
-		return w.Self.Address, w.HasServices && [3]byte(g.MAC[:]) == [3]byte{0x33, 0x33, 0xff} && solicits(nets, id, [3]byte(g.MAC[3:]))
+		return w.Self.Address, w.HasServices && g.ResolvesAddress() && solicits(nets, id, [3]byte(g.MAC[3:]))
 	}
 	ip := netip.AddrFrom4([4]byte{byte(g.ADI >> 24), byte(g.ADI >> 16), byte(g.ADI >> 8), byte(g.ADI)})
 	a, ok := nets.Holder(id, ip)

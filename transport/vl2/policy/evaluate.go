@@ -96,6 +96,32 @@ func (a *ACL) Granted(from, to *Party) (ports PortSet) {
 	return ports
 }
 
+// Connects reports whether a sentence lets one of two devices reach the other, or a host behind it. It is true for every sentence of
+// feature level 5.
+func (a *ACL) Connects(x, y *Device) bool {
+	px, py := a.partyWithHosts(x), a.partyWithHosts(y)
+	for i := range a.Entries {
+		if a.level5 != nil || Applies(i, px, py) || Applies(i, py, px) {
+			return true
+		}
+	}
+	return false
+}
+
+// partyWithHosts returns the roles of a device together with those of the hosts behind it.
+func (a *ACL) partyWithHosts(d *Device) *Party {
+	p, who := a.Party(Endpoint{Device: d}), subjectOf(d)
+	for i := range a.Entries {
+		if len(a.Entries[i].From.placesOf(who)) > 0 {
+			p.roles[i] |= Sends
+		}
+		if len(a.Entries[i].To.placesOf(who)) > 0 {
+			p.roles[i] |= Receives
+		}
+	}
+	return p
+}
+
 // clientPort is a port from which systems open connections.
 const clientPort = 50_000
 
