@@ -100,6 +100,9 @@ type Options struct {
 	Private bool
 	// LowBandwidth is the setting lowBandwidthMode.
 	LowBandwidth bool
+	// IdentityPause is the time, in ms, between two identities that the client takes from the HELLOs of one /24. Real clients have 2 s
+	// on amd64, and 10 s on ARM (node/Constants.hpp:728).
+	IdentityPause int64
 	// Local are the endpoints of the client in its LAN, which it pushes to its peers.
 	Local []netip.AddrPort
 	// TCP is how the client uses a TCP relay.
@@ -152,6 +155,9 @@ type Client struct {
 	tunnel       *tunnel        // nil without Options.TCP
 	saved        []savedPeer    // that have not been needed since the start
 
+	identityPause int64
+	validatedAt   map[netip.Prefix]int64
+
 	id       *vl1.SecretIdentity
 	agreed   []AgreedKey
 	skips    bool // see Options.SkipsAgreements
@@ -190,7 +196,7 @@ func New(o Options) (*Client, error) {
 		rng:     *rand.NewPCG(o.Seed, uint64(o.Identity.Address)),
 		sockets: [2]uint8{uint8(o.Sockets[0]), uint8(o.Sockets[1])}, loopback: o.AllowLoopback, dual: o.DualStack,
 		jitter: o.Jitter, planet: o.Planet, repeats: o.Repeats, networks: o.Networks, announces: o.Announces, agreed: o.Agreed,
-		lowBandwidth: o.LowBandwidth, local: o.Local, skips: o.SkipsAgreements,
+		lowBandwidth: o.LowBandwidth, local: o.Local, skips: o.SkipsAgreements, identityPause: o.IdentityPause,
 	}
 	if o.Subscribes {
 		c.subscribed = &subscriptions{ipv4: make([]uint32, len(o.Networks))}

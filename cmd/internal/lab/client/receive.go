@@ -153,6 +153,9 @@ func (c *Client) onHello(e *Env, p *path, pkt vl1.Packet) {
 	}
 	fresh := r == nil
 	if fresh {
+		if !c.mayValidate(p.addr.Addr(), e.Now) {
+			return
+		}
 		if r = c.addPeer(id); r == nil {
 			return
 		}
@@ -183,6 +186,25 @@ func (c *Client) onHello(e *Env, p *path, pkt vl1.Packet) {
 	if fresh {
 		c.resolved(e, r)
 	}
+}
+
+// mayValidate applies [Options.IdentityPause].
+func (c *Client) mayValidate(from netip.Addr, now int64) bool {
+	if c.identityPause == 0 {
+		return true
+	}
+	source := netip.PrefixFrom(from, 24).Masked()
+	if from.Is6() {
+		source = netip.PrefixFrom(from, 48).Masked()
+	}
+	if now-c.validatedAt[source] < c.identityPause {
+		return false
+	}
+	if c.validatedAt == nil {
+		c.validatedAt = map[netip.Prefix]int64{}
+	}
+	c.validatedAt[source] = now
+	return true
 }
 
 // onOK handles the answer to a request. It ignores an OK that the client does not expect.

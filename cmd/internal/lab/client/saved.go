@@ -42,6 +42,13 @@ func (c *Client) Save() *Saved {
 	return s
 }
 
+// WithoutPeers returns what a client finds whose folder peers.d was deleted.
+func (s *Saved) WithoutPeers() *Saved {
+	rest := *s
+	rest.peers = nil
+	return &rest
+}
+
 func (c *Client) load(s *Saved) {
 	c.saved, c.config = slices.Clone(s.peers), s.config
 	if c.joined != nil {

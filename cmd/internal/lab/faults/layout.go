@@ -59,6 +59,8 @@ type DevicePlan struct {
 	LowBandwidth bool
 	LAN          string // devices with the same one share a router
 	Multicasts   bool   // it sends to all devices of the network, as for mDNS
+	Phone        bool   // it has the foreign planet, and takes a new identity only every 10 s
+	NoCache      bool   // its client forgets all peers when it stops
 }
 
 // DevicePlace returns a place with the last mile of a device.

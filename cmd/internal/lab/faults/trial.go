@@ -155,8 +155,10 @@ func (t *Trial) AddDevice(plan DevicePlan, version string) *Device {
 		Roots: []string{Alice, Bob}, Controller: Alice,
 		IPv4: plan.IPv4 != nil, IPv6: plan.IPv6 != nil, NoUDP: plan.OnlyTCP, Relay: plan.Relay,
 	}
-	if plan.Island {
+	if plan.Island || plan.Phone {
 		d.State.Roots = []string{Foreign}
+	}
+	if plan.Island {
 		d.State.Controller = Home
 	}
 	t.World.Devices[d.Name] = &d.State

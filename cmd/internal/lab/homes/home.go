@@ -21,6 +21,8 @@ type HomeOptions struct {
 	// PushesLocal makes the client tell its peers the addresses of its machine, as real clients do.
 	// An idle crowd has no peers, and saves that.
 	PushesLocal bool
+	// ForgetsPeers makes the client start without the peers that it has saved.
+	ForgetsPeers bool
 	// RelayBacksOff is for a relay whose kernel doubles the pause between two retransmissions without a limit.
 	RelayBacksOff bool
 
@@ -120,6 +122,9 @@ func (h *Home) Start(after time.Duration) error {
 	o.Seed = hs.random.Uint64()
 	if h.client != nil {
 		o.Planet, o.Saved = h.client.Planet(), h.client.Save()
+		if h.o.ForgetsPeers {
+			o.Saved = o.Saved.WithoutPeers()
+		}
 	}
 	const lowest, ports = 20_000, 45_500 // as OneService::_getRandomPort chooses
 	h.ports[0] = firstPort

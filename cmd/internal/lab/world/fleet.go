@@ -18,6 +18,7 @@ type twoRoots struct {
 	*world   // Alice
 	bob      *world
 	planet   *vl1.World
+	foreign  *vl1.World // the planet of the upstream; nil: none
 	clients  []*simClient
 	expected int // number of clients to preload into the logs
 }
@@ -83,7 +84,22 @@ func (f *twoRoots) settleAsGuest() {
 	}
 	f.planet = f.bob.leader().Cluster.View().State().Planet.World
 	f.hosts[0].putBehindRouter()
-	_, err := f.leader().Upstream.SetUpstream(f.Context(), &admin.UpstreamChange{Planet: f.planet.AppendBinary(nil)})
+	f.setUpstream()
+}
+
+// settleBesideForeignRoot starts Alice, and a foreign root in place of Bob as her upstream.
+func (f *twoRoots) settleBesideForeignRoot(alice []int) {
+	f.Helper()
+	f.settleIn(alice, nil)
+	f.bob.addMember(0)
+	f.bob.settle()
+	f.setUpstream()
+}
+
+func (f *twoRoots) setUpstream() {
+	f.Helper()
+	f.foreign = f.bob.leader().Cluster.View().State().Planet.World
+	_, err := f.leader().Upstream.SetUpstream(f.Context(), &admin.UpstreamChange{Planet: f.foreign.AppendBinary(nil)})
 	f.must(err)
 	f.until("the upstream answers", time.Minute, func() bool { return f.leader().Upstream.Status().Answering() > 0 })
 }

@@ -134,9 +134,12 @@ func (tr *trial) startServers() {
 		s.site = site{machine: &s.Machine, places: [2]labnet.Place{plan.Place, plan.Place}, server: s}
 		tr.servers = append(tr.servers, s)
 	}
-	if fleet.name == faults.Home {
+	switch {
+	case fleet.name == faults.Home:
 		fleet.settleAsGuest()
-	} else {
+	case fleet.bob.name == faults.Foreign:
+		fleet.settleBesideForeignRoot(cities[0])
+	default:
 		fleet.settleIn(cities[0], cities[1])
 	}
 	for _, s := range tr.servers {

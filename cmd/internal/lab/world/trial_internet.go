@@ -9,6 +9,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
 	"github.com/rootd/rootd/cmd/internal/lab/homes"
 	"github.com/rootd/rootd/transport/udp/udptest"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // This file carries the packets of a trial, and applies its faults to them.
@@ -64,6 +65,9 @@ func (tr *trial) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 	if a == nil || b == nil {
 		return udptest.Fate{Drop: true}
 	}
+	if b.server != nil && b.server.Cluster == faults.Foreign {
+		tr.checkForeignRoot(datagram)
+	}
 	if a.node != nil && b.server != nil {
 		a.node.rootPackets++
 		tr.noteRelay(a.node, b.server, from.Addr(), datagram)
@@ -75,6 +79,19 @@ func (tr *trial) fate(from, to netip.AddrPort, datagram []byte) udptest.Fate {
 		queued += delayOfRoute(from, to)
 	}
 	return udptest.Fate{Drop: !arrives, Delay: a.delayTo(b, to.Addr()) + queued}
+}
+
+// checkForeignRoot fails the trial if a foreign root gets a packet of a device that has the own planet. The caller holds the lock.
+func (tr *trial) checkForeignRoot(datagram []byte) {
+	p, err := vl1.ParsePacket(datagram)
+	if err != nil || vl1.IsFragment(datagram) {
+		return
+	}
+	for _, n := range tr.nodes {
+		if !n.Phone && !n.Island && n.home.Address() == p.Source() {
+			tr.fleet.Errorf("the foreign root has got a packet of %s", n.Name)
+		}
+	}
 }
 
 // delayOfRoute gives each pair of endpoints up to 2 ms of its own, as routers that balance by ports do. A client chooses its path by the

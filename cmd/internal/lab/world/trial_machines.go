@@ -100,7 +100,11 @@ func (ms machines) Suspend(_ context.Context, d *faults.Device, asleep bool) err
 	return nil
 }
 
-func (ms machines) StopClient(d *faults.Device) { ms.tr.node(d.Name).home.Stop() }
+func (ms machines) StopClient(d *faults.Device) {
+	n := ms.tr.node(d.Name)
+	n.home.Stop()
+	ms.tr.Change(func() { n.ponged = time.Time{} }) // its interface goes, with the ARP cache
+}
 
 func (ms machines) StartClient(d *faults.Device) error { return ms.tr.node(d.Name).home.Start(0) }
 

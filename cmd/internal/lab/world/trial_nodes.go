@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+	"gvisor.dev/gvisor/pkg/tcpip/header"
 
 	"github.com/rootd/rootd/cmd/internal/lab/client"
 	"github.com/rootd/rootd/cmd/internal/lab/faults"
@@ -26,9 +27,10 @@ type node struct {
 	ip   netip.Addr // in the virtual network
 
 	// The lock of the trial guards these.
-	isAsleep     bool
-	rootPackets  int           // from and to all servers
-	pings, names *faults.Probe // may be nil
+	isAsleep      bool
+	ponged, arped time.Time
+	rootPackets   int           // from and to all servers
+	pings, names  *faults.Probe // may be nil
 }
 
 // The virtual network of the nodes.
@@ -45,6 +47,10 @@ const (
 	etherTypeIPv4 = 0x0800
 
 	multicastEvery = 30 * time.Second
+
+	phoneIdentityPause = 10 * time.Second
+	// Linux repeats an ARP request each second. It begins again when it has had no answer for this long.
+	arpEvery, arpLasts = time.Second, 8 * time.Second
 )
 
 func (tr *trial) node(name string) *node {
@@ -55,7 +61,7 @@ func (tr *trial) node(name string) *node {
 func (tr *trial) addHome(name, version string, at *site, o homes.HomeOptions) *homes.Home {
 	family, err := client.FamilyByName(version)
 	tr.fleet.must(err)
-	o.Client.Family, o.Client.Planet, o.Client.Jitter = family, tr.fleet.planet, trialJitter
+	o.Client.Family, o.Client.Planet, o.Client.Jitter = family, cmp.Or(o.Client.Planet, tr.fleet.planet), trialJitter
 	wanted := tr.plan.Device
 	isTraced := wanted != "" && (wanted == name || wanted == o.Client.Identity.Address.String())
 	if isTraced {
@@ -117,6 +123,10 @@ func (tr *trial) newNode(plan faults.DevicePlan, id *vl1.SecretIdentity, earlier
 		Deliver: func(c *client.Client, e *client.Env, from vl1.Address, _ uint8, packet []byte) {
 			tr.deliver(n, c, e, from, packet)
 		},
+	}
+	o.ForgetsPeers = plan.NoCache
+	if plan.Phone {
+		o.Client.Planet, o.Client.IdentityPause = tr.fleet.foreign, phoneIdentityPause.Milliseconds()
 	}
 	for family, place := range []*labnet.Place{plan.IPv4, plan.IPv6} {
 		if place != nil {
@@ -203,12 +213,28 @@ func (tr *trial) ask(p *faults.Probe) {
 		packet = homes.Ping(from.ip, trialLANHost)
 	default:
 		packet = homes.Ping(from.ip, tr.node(p.To.Name).ip)
+		tr.resolve(from, tr.node(p.To.Name))
 	}
 	from.home.Do(func(c *client.Client, e *client.Env) {
 		if via, hasRoute := c.Gateway(packet.Destination()); hasRoute {
 			_ = c.SendEthernet(e, uint64(tr.fleet.network(0)), tr.owner(via), etherTypeIPv4, packet) // it is in that network
 		}
 	})
+}
+
+// resolve sends the ARP request that would precede a ping between two planets. The cluster learns from it which pair to join.
+func (tr *trial) resolve(from, to *node) {
+	tr.Lock()
+	isDue := from.Phone != to.Phone && time.Since(from.ponged) > arpLasts && time.Since(from.arped) >= arpEvery
+	if isDue {
+		from.arped = time.Now()
+	}
+	tr.Unlock()
+	if isDue {
+		request := make(header.ARP, header.ARPSize)
+		copy(request.ProtocolAddressTarget(), to.ip.AsSlice())
+		from.home.Do(func(c *client.Client, e *client.Env) { c.SendARP(e, request) })
+	}
 }
 
 // owner stands in for ARP, which the model lacks.
@@ -235,6 +261,7 @@ func (tr *trial) deliver(n *node, c *client.Client, e *client.Env, from vl1.Addr
 	tr.Lock()
 	defer tr.Unlock()
 	if packet.IsPong() && n.pings != nil {
+		n.ponged = time.Now()
 		n.pings.Answer(time.Now())
 	}
 	if n.names != nil && answersWith(packet.UDPPayload(), n.ip) {

@@ -59,6 +59,8 @@ func DeviceOptions() []Option {
 				_, err := client.FamilyByName(value)
 				return err
 			}),
+		flagOption("phone", "it has the planet of `f1`, and takes a new identity only every 10 s", func(d *device) *bool { return &d.Phone }),
+		flagOption("no-cache", "its client forgets all peers when it stops", func(d *device) *bool { return &d.NoCache }),
 		flagOption("low-bandwidth", "its client has `lowBandwidthMode`", func(d *device) *bool { return &d.LowBandwidth }),
 		{
 			Name: "sockets", Value: "NUMBER", About: "of each address family; by default 3, as with port mapping",

@@ -33,7 +33,8 @@ const (
 func SetupStatements() []faults.Statement {
 	return []faults.Statement{
 		{Form: serversWith, About: "the only option is `old-linux`, before 6.15"},
-		{Form: servers, About: "`a1` to `a3` are Alice, and `b1` to `b3` Bob; by default all six. `h1 f1` is a server at home with an upstream"},
+		{Form: servers, About: "`a1` to `a3` are Alice, and `b1` to `b3` Bob; by default all six. " +
+			"`f1` in place of Bob is a foreign root, and the upstream. `h1 f1` is a server at home with that upstream"},
 		{Form: devicesWith, About: "devices of one private network, with the options below"},
 		{Form: devices, About: "the same, near the first server and behind a strict NAT"},
 		{Form: crowdOf, About: "so many further devices, which only do what idle clients do"},
@@ -114,7 +115,7 @@ func (p *Plan) addServers(names, options []string) error {
 		found = append(found, m.Name)
 	}
 	if !validServers.MatchString(strings.Join(found, " ")) || len(found) != len(names) {
-		return errors.New("name a1 or more of Alice and any number of Bob, each counted from 1, as in a1 a2 b1; or name h1 f1")
+		return errors.New("name a1 or more of Alice and any number of Bob, each counted from 1, as in a1 a2 b1; or name a1 f1, or h1 f1")
 	}
 	for _, option := range options {
 		if option != "old-linux" {
@@ -128,7 +129,7 @@ func (p *Plan) addServers(names, options []string) error {
 }
 
 var (
-	validServers = regexp.MustCompile(`^(a1( a2( a3)?)?( b1( b2( b3)?)?)?|f1 h1)$`)
+	validServers = regexp.MustCompile(`^(a1( a2( a3)?)?( b1( b2( b3)?)?| f1)?|f1 h1)$`)
 	validName    = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 )
 
@@ -203,6 +204,8 @@ func (p *Plan) checkDevices() error {
 		switch {
 		case d.Pings != "" && (d.Pings == d.Name || p.device(d.Pings) == nil):
 			return fmt.Errorf("%s pings %q, which is no other device of the set-up", d.Name, input.Clip(d.Pings))
+		case d.Phone && !slices.ContainsFunc(p.Members, isOnTheIsland):
+			return fmt.Errorf("%s is a phone, and needs a foreign root: add f1 to the servers", d.Name)
 		case d.User && d.Pings == "":
 			return fmt.Errorf("%s pings seldom, but has no option pings", d.Name)
 		case d.OnlyTCP && d.Relay == "":
