@@ -194,6 +194,9 @@ func (c *Controller) SetForeignDevices(describe func(vl1.Address) *admin.Upstrea
 	c.presence.upstream = describe
 }
 
+// SetPairJoiner gives the controller the function that joins a device of a foreign planet with one of the root's. Call it before Run.
+func (c *Controller) SetPairJoiner(join func(foreign, own vl1.Address)) { c.presence.join = join }
+
 // SetForwards makes the controller report service targets that do not answer this member. Call it before [packetpath.Root.Run].
 func (c *Controller) SetForwards(f *forward.Forwarder, member uint16) {
 	c.forwards = f

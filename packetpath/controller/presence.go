@@ -34,6 +34,7 @@ type presence struct {
 	messages messageQueue
 
 	upstream func(vl1.Address) *admin.UpstreamDevice // nil: none
+	join     func(foreign, own vl1.Address)          // nil: none
 }
 
 func (p *presence) handleCalls(calls *cluster.Calls) {

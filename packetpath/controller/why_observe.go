@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -29,6 +30,7 @@ const (
 	measureWithin  = 2500 * time.Millisecond // from the first sample on
 	// measureUntil includes the request's wait for a quorum, and leaves the rest of 5 s to the calls before and after the observation.
 	measureUntil = 4200 * time.Millisecond
+	joinWithin   = time.Second // for two planets, unless the phone has just taken another identity
 )
 
 // polling is the state of [inquiry.Observe].
@@ -70,6 +72,11 @@ func (r datedReport) current() why.Report {
 func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 	flow.Mark = why.FirstMark + rand.N[uint16](why.Marks)
 	p := &polling{inquiry: in, id: rand.Uint64(), flow: flow, test: test, reports: map[vl1.Address]map[table.MemberID]datedReport{}}
+	if test {
+		in.joinPlanets(flow.Sender, flow.Receiver)
+		in.joinPlanets(flow.Receiver, flow.Sender)
+	}
+	pairs := cmp.Or(in.pairsOf(flow.Sender), in.pairsOf(flow.Receiver))
 	ctx, cancel := context.WithCancel(in.ctx)
 	var polls sync.WaitGroup
 	defer polls.Wait()
@@ -83,10 +90,32 @@ func (in *inquiry) Observe(flow *why.Flow, test bool) why.Observation {
 		elapsed := time.Since(began)
 		isOver := p.finished(&o, busy, elapsed) || elapsed > observeWithin+p.turns.Delay
 		if needsSamples := p.measure(&o, elapsed); !running || (isOver && !needsSamples) {
-			o.FoundDeadPath = p.turns.FoundDeadPath
+			o.FoundDeadPath, o.Pairs = p.turns.FoundDeadPath, pairs
 			return o
 		}
 	}
+}
+
+// joinPlanets does what the first ARP request of a real connection would, if only the first device has the foreign planet.
+func (in *inquiry) joinPlanets(foreign, own vl1.Address) {
+	if in.presence.join == nil || in.pairsOf(foreign) == nil || own == in.self.Address || in.presence.Foreign(own) != nil {
+		return
+	}
+	in.presence.join(foreign, own)
+	ctx, cancel := context.WithTimeout(in.ctx, joinWithin)
+	defer cancel()
+	for pairs := in.pairsOf(foreign); pairs != nil && !slices.Contains(pairs.Joined, own); pairs = in.pairsOf(foreign) {
+		if !wait.For(ctx, pollEvery/4) {
+			return
+		}
+	}
+}
+
+func (in *inquiry) pairsOf(device vl1.Address) *admin.UpstreamPairs {
+	if d := in.presence.Foreign(device); d != nil {
+		return d.Pairs
+	}
+	return nil
 }
 
 func (p *polling) noteDelay(d time.Duration) {

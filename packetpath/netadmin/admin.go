@@ -73,6 +73,10 @@ func (svc *Service) Devices(ctx context.Context, id vl2.NetworkID, prefix string
 func (svc *Service) DescribeDevice(n *network.Entry, d *network.Device, seen Observations) admin.Device {
 	a := describeLoggedDevice(n, d)
 	a.CloneSources, a.Upstream = svc.presence.CloneSources(d.Address), svc.presence.Foreign(d.Address)
+	if a.Upstream != nil && a.Upstream.Pairs != nil { // the others belong to other networks
+		networks := svc.view.State().Networks
+		a.Upstream.Pairs = a.Upstream.Pairs.Only(func(other vl1.Address) bool { return networks.DeviceOrEmpty(n.ID, other).Authorized })
+	}
 	if svc.names != nil {
 		a.DNSName = svc.names.Name(d.Network, d.Address)
 	}

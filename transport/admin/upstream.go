@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/netip"
+	"slices"
 
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -91,6 +92,32 @@ type UpstreamDevice struct {
 	Member   string         `json:"member"`            // that serves it
 	Endpoint netip.AddrPort `json:"endpoint,omitzero"` // of its direct path; none: all is relayed
 	Via      vl1.Address    `json:"via,omitzero"`      // the foreign root that last relayed for it
+	// Pairs are the devices with the cluster's own planet that it needs. It is missing below feature level 8, which joins none.
+	Pairs *UpstreamPairs `json:"pairs,omitempty"`
+}
+
+// UpstreamPairs is how far a device of the foreign planet is joined with devices of the cluster's own, as its server has last seen it.
+type UpstreamPairs struct {
+	Joined  []vl1.Address `json:"joined,omitempty"`  // it has answered them through its server
+	Waiting []vl1.Address `json:"waiting,omitempty"` // it has not taken their identities yet; a phone takes one in 10 s
+	Called  []vl1.Address `json:"called,omitempty"`  // they are offline, or have not answered the call to contact it
+	IsCut   bool          `json:"cut,omitempty"`     // only the 64 that were needed last are listed
+}
+
+// Equal reports whether two lists are the same. Either may be nil.
+func (p *UpstreamPairs) Equal(o *UpstreamPairs) bool {
+	if p == nil || o == nil {
+		return p == o
+	}
+	return slices.Equal(p.Joined, o.Joined) && slices.Equal(p.Waiting, o.Waiting) && slices.Equal(p.Called, o.Called) && p.IsCut == o.IsCut
+}
+
+// Only returns a copy with the devices that keep accepts.
+func (p *UpstreamPairs) Only(keep func(vl1.Address) bool) *UpstreamPairs {
+	only := func(all []vl1.Address) []vl1.Address {
+		return slices.DeleteFunc(slices.Clone(all), func(a vl1.Address) bool { return !keep(a) })
+	}
+	return &UpstreamPairs{Joined: only(p.Joined), Waiting: only(p.Waiting), Called: only(p.Called), IsCut: p.IsCut}
 }
 
 // Path describes how the device reaches its member.

@@ -18,9 +18,10 @@ const (
 
 // plan is when the computers of a phone were last chosen.
 type plan struct {
-	at                   int64
-	version              uint64
-	hasComputedAddresses bool
+	at      int64
+	version uint64
+	// isSentToUnasked is set if computers send to the phone without ARP or neighbour discovery.
+	isSentToUnasked bool
 }
 
 func (s *step) planAhead() {
@@ -64,7 +65,7 @@ func (s *step) planComputed(networks *network.Set, n *network.Entry) {
 	if !n.RFC4193 && !n.SixPlane {
 		return
 	}
-	s.plan.hasComputedAddresses = true
+	s.plan.isSentToUnasked = true
 	why, scanned := unasked, 0
 	if n.AssignV4 { // systems prefer it to a private IPv6 address
 		why = spare
@@ -80,6 +81,10 @@ func (s *step) planComputed(networks *network.Set, n *network.Entry) {
 }
 
 func (s *step) planFor(computer vl1.Address, why need) {
+	if computer == s.phone {
+		s.plan.isSentToUnasked = true
+		return
+	}
 	isNew := s.byComputer[computer] == nil
 	if isNew && why != gateway && len(s.all) >= maxAhead {
 		return

@@ -54,6 +54,8 @@ func (ps *Pairs) FromPhone(r Root, packet vl1.Packet, isProven bool) Verdict {
 		return ps.helloFromPhone(p, packet, isAnswer, now)
 	case len(packet) > maxUpkeepLen:
 		ps.use(p, now)
+	case len(packet) == echoLen:
+		p.echoedAt, ps.isDue = now, true
 	case len(packet) == okEchoLen && isAnswer && p.hello == nil:
 		// A computer that knows the phone's version sends an ECHO in place of a HELLO (Peer.cpp:463). It forgets the phone after 500 s
 		// without a packet, unless the answers to these tests reach it.
@@ -123,12 +125,12 @@ func (ps *Pairs) FromComputer(r Root, packet vl1.Packet) Verdict {
 		}
 	}
 	if p.isJoined {
-		p.passedAt = now
+		p.passedAt, p.echoedAt = now, 0
 		return Relay
 	}
 	if isData {
 		// Otherwise it is probably a multicast: a computer that wants the phone itself asks for its address first.
-		ps.noteWanted(p, p.wasUsed || ps.plan.hasComputedAddresses, now)
+		ps.noteWanted(p, p.wasUsed || ps.plan.isSentToUnasked, now)
 	}
 	return Drop
 }
@@ -138,7 +140,7 @@ func (ps *Pairs) use(p *pair, now int64) {
 		p.wasUsed, p.isUntold = true, true
 		ps.table.addUser(p.computer)
 	}
-	ps.isDue = ps.isDue || now-p.bypassAt >= bypassEvery
+	ps.isDue = ps.isDue || p.usedAt <= p.triedAt || now-p.bypassAt >= bypassEvery
 	p.usedAt = now
 }
 

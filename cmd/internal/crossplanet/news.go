@@ -1,6 +1,10 @@
 package crossplanet
 
 import (
+	"cmp"
+	"slices"
+
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -45,4 +49,27 @@ func (ps *Pairs) Learn(r Root, news News) {
 		ps.table.addUser(p.computer)
 	}
 	p.hello, p.mayBypass = news.Hello, p.mayBypass || news.WasUsed
+}
+
+// maxListed is the number of computers in a summary, so that it fits into a message.
+const maxListed = 64
+
+// Summary returns the state of the pairs that were needed last, ascending by address.
+func (ps *Pairs) Summary(now int64) *admin.UpstreamPairs {
+	listed := slices.DeleteFunc(slices.Clone(ps.all), func(p *pair) bool { return !p.isAllowed || (!p.isJoined && p.need(now) == unneeded) })
+	slices.SortStableFunc(listed, func(a, b *pair) int { return cmp.Compare(b.lastNeeded(), a.lastNeeded()) })
+	summary := &admin.UpstreamPairs{IsCut: len(listed) > maxListed}
+	listed = listed[:min(len(listed), maxListed)]
+	slices.SortFunc(listed, func(a, b *pair) int { return cmp.Compare(a.computer, b.computer) })
+	for _, p := range listed {
+		switch {
+		case p.isJoined:
+			summary.Joined = append(summary.Joined, p.computer)
+		case p.hello != nil:
+			summary.Waiting = append(summary.Waiting, p.computer)
+		default:
+			summary.Called = append(summary.Called, p.computer)
+		}
+	}
+	return summary
 }

@@ -73,6 +73,7 @@ type pair struct {
 	isUntold  bool   // the other members lack hello or wasUsed
 	isJoined  bool   // the phone has the identity of the computer
 	heardAt   int64  // the last packet of the phone
+	echoedAt  int64  // its last ECHO, until the computer answers
 	passedAt  int64  // the last packet to the phone
 	triedAt   int64  // the last replay, or the call in place of one
 	tries     int    // since the phone last answered
@@ -185,30 +186,4 @@ func compareWorth(a, b *pair) int {
 		return 1
 	}
 	return -1
-}
-
-// State is how far a pair is joined.
-type State uint8
-
-// The states.
-const (
-	Unneeded State = iota // neither device has wanted the other
-	Calling               // the computer has not sent its HELLO yet
-	Waiting               // the phone has not taken the identity of the computer yet
-	Joined
-)
-
-// StateOf returns the state of the pair with a computer.
-func (ps *Pairs) StateOf(computer vl1.Address, now int64) State {
-	switch p := ps.byComputer[computer]; {
-	case p == nil || !p.isAllowed:
-		return Unneeded
-	case p.isJoined:
-		return Joined
-	case p.need(now) == unneeded:
-		return Unneeded
-	case p.hello == nil:
-		return Calling
-	}
-	return Waiting
 }

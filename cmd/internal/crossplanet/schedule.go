@@ -21,6 +21,9 @@ const (
 	checkEvery     = 1_000
 	maxChecks      = 3 // without an answer, after which the phone has lost the identity
 
+	pausedAfter     = 2_000
+	pauseCheckEvery = 10_000
+
 	offerEvery = 500
 	maxOffers  = (identityPause + 5_000) / offerEvery
 	retryAfter = 60_000 // a pair that has had all its offers
@@ -275,8 +278,17 @@ func (s *step) keepAlive(joined []*pair) {
 	}
 }
 
+// hasPaused reports whether the relayed data of a pair has stopped, or an ECHO of the phone has no answer. After a reset by its roots, the
+// phone drops each path on which its one ECHO is not answered, and sends nothing more to the cluster (Peer::resetWithinScope).
+func (s *step) hasPaused(p *pair) bool {
+	if p.echoedAt > p.triedAt && s.isTime(p.echoedAt+recheckAfter) {
+		return true
+	}
+	return p.usedAt > p.triedAt && s.isTime(max(p.usedAt+pausedAfter, p.triedAt+pauseCheckEvery))
+}
+
 func (s *step) keepJoined(p *pair) {
-	isCheckDue := p.tries == 0 && p.checkAt != 0 && s.isTime(p.checkAt)
+	isCheckDue := p.tries == 0 && ((p.checkAt != 0 && s.isTime(p.checkAt)) || s.hasPaused(p))
 	if isCheckDue || (p.tries > 0 && s.isTime(p.triedAt+checkEvery)) {
 		p.checkAt = 0
 		s.try(p)

@@ -42,6 +42,10 @@ func upstreamMetrics(all *metrics) {
 			value("dropped", c.Dropped),
 		}
 	})
+	all.add("upstream_pairs", gauge, "Pairs of a device of the foreign planet and one of the own that this member keeps.", nil,
+		func(m *member) []sample { return one(float64(m.upstream.Pairs().Len())) })
+	all.add("upstream_pairs_refused_total", counter, "Packets of such pairs that were dropped because there was no room for the pair.", nil,
+		func(m *member) []sample { return one(float64(m.upstream.Pairs().Refused())) })
 	all.add("upstream_moves_total", counter, "Devices of the foreign planet that this member has handed to another one (handoff), or taken "+
 		"from a dead one (rescue).", []string{"why"}, func(m *member) []sample {
 		c := m.upstream.Counters()

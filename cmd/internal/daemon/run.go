@@ -410,6 +410,7 @@ func (m *member) wire() error {
 	m.root.SetController(m.networks)
 	m.upstream = upstream.New(c, m.root, m.prober, m.log)
 	m.networks.SetForeignDevices(m.upstream.Device)
+	m.networks.SetPairJoiner(m.upstream.Join)
 	m.portal.Store(m.newPortal())
 	m.forwards = forward.New(uint16(c.ID()), c.View(), m.log)
 	m.names = names.New(c.View(), m.log)

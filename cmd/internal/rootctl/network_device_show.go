@@ -3,11 +3,13 @@ package rootctl
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl1"
 )
 
 // shownDevice is a device in the output of -o json.
@@ -29,10 +31,11 @@ func newDeviceShow(e *env) *cobra.Command {
 			}
 			shown := shownDevice{*d, append([]admin.Reason{}, n.Reasons(d)...)}
 			return e.print(shown, nil, func() {
-				e.fields("address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
+				fields := []string{"address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
 					"DNS name", d.DNSNameText(), "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
 					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note,
-					"shared", joined(d.SharedAddresses, " "))
+					"shared", joined(d.SharedAddresses, " "), "planet", devicePlanet(d)}
+				e.fields(append(fields, e.pairFields(cmd.Context(), n, d)...)...)
 				if len(shown.Reasons) == 0 {
 					return
 				}
@@ -47,6 +50,46 @@ func newDeviceShow(e *env) *cobra.Command {
 			})
 		},
 	}
+}
+
+// devicePlanet returns which planet a device has. Only one that is online shows that.
+func devicePlanet(d *admin.Device) string {
+	switch {
+	case d.Upstream != nil:
+		return fmt.Sprintf("the upstream's; at server %s, %s", d.Upstream.Member, d.Upstream.Path())
+	case d.Online:
+		return "this root's"
+	}
+	return ""
+}
+
+// pairFields returns the labels and values that say how a device of the upstream is joined with those of the root's planet.
+func (e *env) pairFields(ctx context.Context, n *admin.Network, d *admin.Device) []string {
+	switch {
+	case d.Upstream == nil:
+		return nil
+	case d.Upstream.Pairs == nil:
+		return []string{"joined with", "no device of this root's planet, until rootctl upgrade finalize has run"}
+	case !d.Upstream.Endpoint.IsValid():
+		return []string{"joined with", "no device of this root's planet, because it has no direct path to a server"}
+	}
+	names := func(all []vl1.Address) string {
+		var labels []string
+		for _, a := range all {
+			label := a.String()
+			if _, other, err := e.knownDevice(ctx, n.ID.String(), label); err == nil && other.Name != "" { // the address will do
+				label = other.Name
+			}
+			labels = append(labels, label)
+		}
+		return strings.Join(labels, ", ")
+	}
+	pairs := d.Upstream.Pairs
+	joinedWith := names(pairs.Joined)
+	if pairs.IsCut {
+		joinedWith += ", and perhaps more"
+	}
+	return []string{"joined with", joinedWith, "waits for", names(pairs.Waiting), "no answer of", names(pairs.Called)}
 }
 
 // knownDevice returns a network and a device that it has, with its grants.

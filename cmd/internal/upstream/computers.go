@@ -1,15 +1,21 @@
 package upstream
 
 import (
+	"encoding/json"
 	"slices"
 
 	"github.com/rootd/rootd/cmd/internal/crossplanet"
+	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
 // This file carries out the decisions of package crossplanet. Its phones are the devices of the upstream, and its computers are the clients
 // of the root. Nothing of a computer goes through a foreign root, unless the operator has turned forwarding on.
+
+// joinLevel is the feature level from which the root joins pairs.
+const joinLevel = 8
 
 // usesMoonFor is the time after a WHOIS in which the relay moon counts as the nearest root of a device. It sends one every 5 s.
 const usesMoonFor = 12_000
@@ -18,10 +24,14 @@ var _ packetpath.PlanetJoiner = (*Node)(nil)
 
 // pairNews goes from the home of a phone to all members, or from another member to the home.
 type pairNews struct {
-	Phone  vl1.Address        `json:"phone"`
-	Joined []crossplanet.News `json:"joined,omitempty"`
-	Sought vl1.Address        `json:"sought,omitzero"` // a computer that has asked for an address of the phone
+	Phone   vl1.Address          `json:"phone"`
+	Joined  []crossplanet.News   `json:"joined,omitempty"`
+	Summary *admin.UpstreamPairs `json:"summary,omitempty"`
+	Sought  vl1.Address          `json:"sought,omitzero"` // a computer that has asked for an address of the phone
 }
+
+// Pairs returns the table of pairs. Only its counts may be read.
+func (n *Node) Pairs() *crossplanet.Table { return &n.pairs }
 
 // lockPhone returns a device with its lock held, or nil.
 func (n *Node) lockPhone(a vl1.Address) *device {
@@ -214,7 +224,28 @@ func (l *loop) tellPairs(d *device, all bool, send func(*message)) {
 	}
 }
 
-func (l *loop) heardOfPairs(news *pairNews) {
+// tellSummary sends the state of a device's pairs if it has changed, or if it is due anyway.
+func (l *loop) tellSummary(d *device, isDue bool) {
+	summary := d.pairs.Summary(l.now)
+	isEmpty := summary.Equal(&admin.UpstreamPairs{})
+	hasChanged := !summary.Equal(d.summary) && (d.summary != nil || !isEmpty)
+	if hasChanged || (isDue && !isEmpty) {
+		d.summary = summary
+		l.tellAll(&message{Pairs: &pairNews{Phone: d.id.Address, Summary: summary}})
+	}
+}
+
+// Join has a pair joined, as if the computer had asked for the phone. It does not wait.
+func (n *Node) Join(phone, computer vl1.Address) {
+	body, _ := json.Marshal(&message{Pairs: &pairNews{Phone: phone, Sought: computer}}) // plain data
+	n.FromMember(n.self, body)
+}
+
+func (l *loop) heardOfPairs(from table.MemberID, news *pairNews) {
+	if from == l.self {
+		l.Sought(l.w, news.Sought, news.Phone)
+		return
+	}
 	d := l.lockPhone(news.Phone)
 	if d == nil {
 		return
@@ -222,6 +253,9 @@ func (l *loop) heardOfPairs(news *pairNews) {
 	defer d.mu.Unlock()
 	for _, joined := range news.Joined {
 		d.pairs.Learn(l.w, joined)
+	}
+	if news.Summary != nil && from == d.Home {
+		d.summary = news.Summary
 	}
 	if news.Sought != 0 {
 		d.pairs.Sought(l.w, news.Sought)

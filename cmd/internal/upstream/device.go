@@ -12,6 +12,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/crossplanet"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -62,8 +63,9 @@ type device struct {
 
 	askedWhois int64 // when it last used the moon as its nearest root
 
-	pairs    *crossplanet.Pairs // with the clients of the root; nil once it is forgotten
-	testedAt int64              // see [Node.testNewPath]
+	pairs    *crossplanet.Pairs   // with the clients of the root; nil once it is forgotten
+	summary  *admin.UpstreamPairs // of them, as its home has it; immutable
+	testedAt int64                // see [Node.testNewPath]
 
 	unconfirmed []vl1.Packet // pushes on the main path since its last answer, not sealed
 	housekeeping

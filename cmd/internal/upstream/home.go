@@ -190,14 +190,15 @@ func (l *loop) visitAtHome(d *device) (due int64, keep bool) {
 	if d.Endpoint = (netip.AddrPort{}); d.main != nil {
 		d.Endpoint = d.main.Endpoint()
 	}
-	isUnknownToSome := d.announceAt == 0
-	if d.online && (l.now >= d.announceAt || d.placement != d.announced) {
+	isUnknownToSome, isDue := d.announceAt == 0, l.now >= d.announceAt
+	if d.online && (isDue || d.placement != d.announced) {
 		l.tellAll(&message{Device: newsOf(d)})
 		d.announced, d.announceAt = d.placement, l.now+announceEvery
 	}
 	if d.online {
 		due = min(due, d.announceAt)
 		l.tellPairs(d, isUnknownToSome, l.tellAll)
+		l.tellSummary(d, isDue)
 	}
 	return due, true
 }

@@ -99,7 +99,7 @@ func (l *loop) heardMember(e envelope) {
 	case m.Device != nil:
 		l.heardOfDevice(e.from, m.Device)
 	case m.Pairs != nil:
-		l.heardOfPairs(m.Pairs)
+		l.heardOfPairs(e.from, m.Pairs)
 	case m.Left != 0:
 		if d := l.device(m.Left); d != nil {
 			d.mu.Lock()

@@ -174,6 +174,9 @@ func (n *Node) describeDevice(d *device) *admin.UpstreamDevice {
 		return nil
 	}
 	described := &admin.UpstreamDevice{Address: d.id.Address, Member: n.cluster.View().State().MemberName(d.Home), Endpoint: d.Endpoint}
+	if n.cluster.View().State().Feature() >= joinLevel {
+		described.Pairs = cmp.Or(d.summary, &admin.UpstreamPairs{})
+	}
 	if root, _ := n.config.Load().rootAt(d.Via); root != nil {
 		described.Via = root.Identity.Address
 	}

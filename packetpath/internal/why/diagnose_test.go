@@ -201,10 +201,20 @@ func TestDiagnose(t *testing.T) {
 			sender(s).Seen &^= SendsToPeer | HearsPeer | GetsAnswer
 			s.Receiver.Seen &^= HearsPeer
 		}},
-		{admin.CausePlanet, "printer has another planet", func(s *scene) {
-			s.Receiver.Seen &^= HearsPeer
-			s.printer.Upstream = &admin.UpstreamDevice{}
+		{admin.CausePlanet, "printer has another planet than laptop, and the cluster joins", func(s *scene) { s.losesToPhone(nil) }},
+		{admin.CausePlanet, "only through its own roots", func(s *scene) {
+			s.losesToPhone(&admin.UpstreamPairs{Joined: []vl1.Address{s.laptop.Address}})
+			s.printer.Upstream.Endpoint = netip.AddrPort{}
 		}},
+		{admin.CausePlanet, "has not taken the identity of laptop", func(s *scene) {
+			s.losesToPhone(&admin.UpstreamPairs{Waiting: []vl1.Address{s.laptop.Address}})
+		}},
+		{admin.CausePlanet, "laptop has not answered the call", func(s *scene) {
+			s.losesToPhone(&admin.UpstreamPairs{Called: []vl1.Address{s.laptop.Address}})
+		}},
+		{admin.CausePlanet, "m2 has not joined it with laptop", func(s *scene) { s.losesToPhone(&admin.UpstreamPairs{}) }},
+		{admin.CausePath, "no server is asked", func(s *scene) { s.losesToPhone(&admin.UpstreamPairs{Joined: []vl1.Address{s.laptop.Address}}) }},
+		{well, "server m2 has joined them", func(s *scene) { s.withPhone(&admin.UpstreamPairs{Joined: []vl1.Address{s.laptop.Address}}) }},
 		{admin.CauseGateway, "is down: printer does not answer", func(s *scene) { s.lan(); s.Receiver.Seen = 0 }},
 		{admin.CauseGateway, "is down: printer is not authorized", func(s *scene) { s.lan(); s.printer.Authorized = false }},
 		{admin.CauseGateway, "no device has that", func(s *scene) { s.route("192.168.7.0/24", "10.0.0.3", "192.168.7.20") }},
@@ -333,4 +343,15 @@ func TestSenderGetsOnlyWhatTheRulesAllow(t *testing.T) {
 			t.Errorf("%s: %v, want %s", text, got, want)
 		}
 	}
+}
+
+// withPhone gives the printer the foreign planet.
+func (s *scene) withPhone(pairs *admin.UpstreamPairs) {
+	s.printer.Upstream = &admin.UpstreamDevice{Member: "m2", Endpoint: netip.MustParseAddrPort("192.0.2.1:9993")}
+	s.Pairs = pairs
+}
+
+func (s *scene) losesToPhone(pairs *admin.UpstreamPairs) {
+	s.withPhone(pairs)
+	s.Receiver.Seen &^= HearsPeer
 }

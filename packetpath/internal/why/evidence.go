@@ -146,6 +146,8 @@ type Observation struct {
 	Late time.Duration
 	// FoundDeadPath is the result of the sender's turn: see [Turns].
 	FoundDeadPath bool
+	// Pairs are those of the device with the foreign planet, when the test packets began. nil: there is none, or the cluster joins none.
+	Pairs *admin.UpstreamPairs
 }
 
 // Complete reports whether further test packets can add nothing. With patient, it also waits for relayed devices to find a direct path.

@@ -171,6 +171,7 @@ func (d *diagnosis) path() bool {
 	if untested != "" {
 		return d.skip("path", untested, "check that the rules pass ARP and neighbour discovery")
 	}
+	d.notePlanets()
 	d.out.Path = &admin.WhyPath{Relayed: d.seen.Sender.relayed() || d.seen.Receiver.relayed()}
 	switch {
 	case d.seen.FoundDeadPath && !d.seen.isLossy():
@@ -183,7 +184,7 @@ func (d *diagnosis) path() bool {
 		d.out.Path.Members = slices.Compact([]string{d.seen.Sender.Member, d.seen.Receiver.Member})
 		d.out.Path.Why = d.whyRelayed()
 		return d.pass("path", "relayed through %s: %s", strings.Join(d.out.Path.Members, " and "), d.out.Path.Why)
-	case d.OtherRoots || d.Sender.Upstream != nil || d.receiver.Upstream != nil:
+	case d.OtherRoots || ((d.Sender.Upstream != nil || d.receiver.Upstream != nil) && !d.isJoined()):
 		return d.pass("path", "frames arrive both ways: directly, or through a root outside this cluster")
 	}
 	return d.pass("path", "direct: frames arrive both ways, and no server relays them")
@@ -191,15 +192,11 @@ func (d *diagnosis) path() bool {
 
 // lost explains frames that leave one device and are not accepted by the other.
 func (d *diagnosis) lost(from, to *Party) *cause {
+	if c := d.unjoined(); c != nil {
+		return c
+	}
 	c := &cause{kind: admin.CausePath, at: from, finding: fmt.Sprintf("frames leave %s, but do not arrive at %s", from, to)}
 	switch {
-	case (from.Upstream == nil) != (to.Upstream == nil):
-		c.kind, c.at = admin.CausePlanet, from
-		if to.Upstream != nil {
-			c.at = to
-		}
-		c.finding = fmt.Sprintf("%s has another planet, and %s", c.at, c.finding)
-		c.hint = "give both the planet of this root, or turn on forwarding and give the other device the moon: see docs/upstream.md"
 	case d.reportOf(to).Relayed != 0: // these packets are encrypted, and need not be the frames
 		c.at = to
 		c.finding += fmt.Sprintf(", although server %s relays packets from %s", d.reportOf(to).Member, from)

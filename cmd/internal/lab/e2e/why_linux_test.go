@@ -208,7 +208,7 @@ func (s *whyStage) anotherPlanet() {
 	s.ctl("network", "service", "add", "home", "dns", "--address", "10.99.0.53")
 	s.well(connection{s.stranger, "dns", "10.99.0.53", "icmp"})
 	s.await("the device has settled at a member", func() bool { return s.why(ping).Cause != admin.CauseUnknown })
-	s.broken(ping, admin.CausePlanet, s.stranger.address+" has another planet, and frames")
+	s.well(ping)
 	s.stranger.Process.Kill()
 	s.ctl("network", "service", "remove", "home", "dns", "--yes")
 	s.ctl("upstream", "off", "--yes")

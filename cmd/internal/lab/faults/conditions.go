@@ -243,6 +243,12 @@ func (o *outage) followsRestartInLAN() bool {
 	return o.probe.To != nil && o.probe.From.sharesRouter(o.probe.To) && o.ownFault(sameMoment, "restart") != nil
 }
 
+// followsChangeAtPeerOfPhone also covers a phone that turns to the dead path some seconds later, because it has measured a shorter latency.
+func (o *outage) followsChangeAtPeerOfPhone() bool {
+	isWithPhone := o.probe.To != nil && (o.probe.From.Phone || o.probe.To.Phone)
+	return isWithPhone && !o.device.Phone && o.ownFault(deadPathLasts, "restart", "renumber") != nil
+}
+
 func (o *outage) followsRestartAtHello() bool {
 	e := o.ownFault(sameMoment, "restart")
 	if e == nil {

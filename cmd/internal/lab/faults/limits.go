@@ -53,6 +53,11 @@ func Limits() []Limit {
 			applies: (*outage).followsRestartInLAN, adds: deadPathLasts,
 		},
 		{
+			Name: "peer-of-a-phone-changes", Situation: "a client restarts or gets a new address, and a device of the upstream has a direct path to it",
+			Effect:  "that device keeps the dead path for 19 s, because only its own roots can reset it (`node/SelfAwareness.cpp:71`)",
+			applies: (*outage).followsChangeAtPeerOfPhone, adds: deadPathLasts,
+		},
+		{
 			Name: "new-address-at-death", Situation: "a device gets a new address at the moment when its member fails",
 			Effect: "nothing passes its new NAT until the client turns to the other root, which takes up to four minutes " +
 				"(`_PingPeersThatNeedPing` in `node/Node.cpp`)",

@@ -54,29 +54,32 @@ func withBothRoots(t *testing.T, cities []int, f func(*guest)) {
 
 func besideForeignPlanet(t *testing.T, kind rootKind, cities []int, f func(*guest)) {
 	t.Helper()
-	inWorld(t, 1, len(cities), cities, func(w *world) {
-		ctx, cancel := context.WithCancel(w.Context())
-		w.closers = append(w.closers, cancel)
-		g := &guest{lan: &lan{world: w, id: vl2.MakeNetworkID(w.root().Address, 1), ctx: ctx}, hosted: identities(w, identityOfHosted, 1)[0]}
-		g.adopted = vl2.MakeNetworkID(g.hosted.Address, 1)
-		var err error
-		if g.signer, err = vl1.GenerateSigningKey(); err != nil {
-			w.Fatal(err)
-		}
-		g.foreign = &vl1.World{Type: vl1.WorldPlanet, ID: vl1.WorldIDEarth, Timestamp: 1000, UpdateKey: g.signer.Public()}
-		for i, id := range identities(w, identityOfForeignRoots, 2) {
-			r := w.foreignRoot(kind, id, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 250, byte(i), 1}), clientPort), []int{paris, newYork}[i])
-			g.roots, g.foreign.Roots = append(g.roots, r), append(g.foreign.Roots, vl1.Root{Identity: id.Identity, Endpoints: []netip.AddrPort{r.at}})
-		}
-		g.foreign.Sign(g.signer)
-		g.publish(g.foreign)
-		if _, err := w.leader().Networks.AddController(ctx, &admin.NewController{Identity: g.hosted.SecretString()}); err != nil {
-			w.Fatal(err)
-		}
-		g.create(g.id)
-		g.create(g.adopted)
-		f(g)
-	})
+	inWorld(t, 1, len(cities), cities, func(w *world) { f(newGuest(w, kind)) })
+}
+
+func newGuest(w *world, kind rootKind) *guest {
+	w.Helper()
+	ctx, cancel := context.WithCancel(w.Context())
+	w.closers = append(w.closers, cancel)
+	g := &guest{lan: &lan{world: w, id: vl2.MakeNetworkID(w.root().Address, 1), ctx: ctx}, hosted: identities(w, identityOfHosted, 1)[0]}
+	g.adopted = vl2.MakeNetworkID(g.hosted.Address, 1)
+	var err error
+	if g.signer, err = vl1.GenerateSigningKey(); err != nil {
+		w.Fatal(err)
+	}
+	g.foreign = &vl1.World{Type: vl1.WorldPlanet, ID: vl1.WorldIDEarth, Timestamp: 1000, UpdateKey: g.signer.Public()}
+	for i, id := range identities(w, identityOfForeignRoots, 2) {
+		r := w.foreignRoot(kind, id, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 250, byte(i), 1}), clientPort), []int{paris, newYork}[i])
+		g.roots, g.foreign.Roots = append(g.roots, r), append(g.foreign.Roots, vl1.Root{Identity: id.Identity, Endpoints: []netip.AddrPort{r.at}})
+	}
+	g.foreign.Sign(g.signer)
+	g.publish(g.foreign)
+	if _, err := w.leader().Networks.AddController(ctx, &admin.NewController{Identity: g.hosted.SecretString()}); err != nil {
+		w.Fatal(err)
+	}
+	g.create(g.id)
+	g.create(g.adopted)
+	return g
 }
 
 func (g *guest) publish(planet *vl1.World) {
