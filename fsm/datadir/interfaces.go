@@ -15,7 +15,8 @@ import (
 // Interfaces holds the addresses of a machine's interfaces that are up.
 type Interfaces struct {
 	All     []netip.Addr
-	Lasting []netip.Addr // those that are fit for a planet: not temporary, and not of a container bridge or a VPN
+	Lasting []netip.Addr   // those that are fit for a planet: not temporary, and not of a container bridge or a VPN
+	Subnets []netip.Prefix // each address with the length of its prefix
 	unfit   map[netip.Addr]string
 }
 
@@ -39,6 +40,7 @@ func ReadInterfaces() (Interfaces, error) {
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil {
 				m.add(i.Name, p.Addr().Unmap(), flags[p.Addr()])
+				m.Subnets = append(m.Subnets, p)
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 
@@ -23,12 +22,7 @@ type surroundings struct {
 // lookAround reads the interfaces. If that fails, the checks that need them find nothing.
 func lookAround() (s surroundings) {
 	s.machine, _ = datadir.ReadInterfaces()
-	addrs, _ := net.InterfaceAddrs()
-	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && !p.Addr().IsLoopback() {
-			s.subnets = append(s.subnets, p)
-		}
-	}
+	s.subnets = slices.DeleteFunc(slices.Clone(s.machine.Subnets), func(p netip.Prefix) bool { return p.Addr().IsLoopback() })
 	return s
 }
 

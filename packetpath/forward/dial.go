@@ -4,30 +4,18 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
-// Stacks opens connections inside networks, from the addresses of their services. Package services implements it.
-type Stacks interface {
-	DialTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (Conn, error)
-	DialUDP(id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (Datagrams, error)
-	// ProbeTCP returns nil if a port accepts connections. The listening program does not notice it.
-	ProbeTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) error
-}
-
-// Datagrams is a connected UDP socket inside a network.
-type Datagrams interface {
-	net.Conn
-	// Wait returns nil when Read would return a packet, so that an idle flow needs no buffer.
-	Wait() error
-}
-
 // SetStacks lets the Forwarder reach targets and resolvers inside networks. Call it before [Forwarder.Run].
-func (f *Forwarder) SetStacks(s Stacks) { f.stacks = s }
+func (f *Forwarder) SetStacks(s inside.Stacks) { f.stacks = s }
 
 // dialer opens the connections of one service, through its network or by the routes of this machine.
 type dialer struct {
@@ -42,14 +30,14 @@ func (f *Forwarder) dialer(p Port) dialer { return dialer{f, p.Network, p.Servic
 func (d dialer) source(protocol uint8, to netip.AddrPort) (from netip.Addr, err error) {
 	set := d.nets()
 	n, exists := set.Network(d.network)
-	if !exists || d.stacks == nil || d.level() < InsideLevel {
+	if !exists || d.stacks == nil || d.level() < inside.Level {
 		return from, nil
 	}
 	s, exists := n.ServiceNamed(d.service)
 	if !exists {
 		return from, ErrNoTarget
 	}
-	place, isInside := Locate(set, n.Network, to.Addr())
+	place, isInside := inside.Locate(set, n.Network, to.Addr())
 	if !isInside {
 		return from, nil
 	}
@@ -99,7 +87,7 @@ func probeDirectly(ctx context.Context, to netip.AddrPort) error {
 	return err
 }
 
-// udp returns a [*net.UDPConn], or [Datagrams].
+// udp returns a [*net.UDPConn], or [inside.Datagrams].
 func (d dialer) udp(to netip.AddrPort) (net.Conn, error) {
 	from, err := d.source(network.UDP, to)
 	if err != nil {
@@ -128,7 +116,7 @@ type attempt func(context.Context, netip.AddrPort) error
 
 // ownSubnets are the subnets of this machine's interfaces.
 type ownSubnets struct {
-	list func() ([]net.Addr, error)
+	list func() (datadir.Interfaces, error)
 
 	mu   sync.Mutex // guards the following fields
 	all  []netip.Prefix
@@ -141,18 +129,8 @@ func (o *ownSubnets) has(ip netip.Addr, bits int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if time.Since(o.read) > keptFor {
-		addrs, _ := o.list() // without them, connections go through the network
-		o.all, o.read = nil, time.Now()
-		for _, a := range addrs {
-			if p, err := netip.ParsePrefix(a.String()); err == nil {
-				o.all = append(o.all, p)
-			}
-		}
+		machine, _ := o.list() // without them, connections go through the network
+		o.all, o.read = machine.Subnets, time.Now()
 	}
-	for _, p := range o.all {
-		if p.Contains(ip) && p.Bits() >= bits {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(o.all, func(p netip.Prefix) bool { return p.Contains(ip) && p.Bits() >= bits })
 }

@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl1"
@@ -19,9 +21,9 @@ import (
 )
 
 // noStacks stands in for the IP stacks, in which nothing answers.
-type noStacks struct{ Stacks }
+type noStacks struct{ inside.Stacks }
 
-func (noStacks) DialUDP(vl2.NetworkID, netip.Addr, netip.AddrPort) (Datagrams, error) {
+func (noStacks) DialUDP(vl2.NetworkID, netip.Addr, netip.AddrPort) (inside.Datagrams, error) {
 	return nil, context.DeadlineExceeded
 }
 
@@ -41,7 +43,7 @@ func home(t *testing.T, own string, change func(*network.Network)) *Forwarder {
 		change(&n)
 	}
 	w := network.NewWriter(nil)
-	w.SetLevel(InsideLevel)
+	w.SetLevel(inside.Level)
 	set := network.NetworkServices | network.NetworkRoutes | network.NetworkGatewayRoutes | network.NetworkAssign | network.NetworkResolvers
 	if n.Policy != "" {
 		set, n.PolicyLevel = set|network.NetworkRules|network.NetworkPolicy|network.NetworkPolicyLevel, network.ClosedPolicyLevel
@@ -60,13 +62,10 @@ func home(t *testing.T, own string, change func(*network.Network)) *Forwarder {
 		t.Fatal(err)
 	}
 	f, nets := New(1, nil, slog.New(slog.DiscardHandler)), w.Set()
-	f.nets, f.level, f.timing = func() *network.Set { return nets }, func() uint16 { return InsideLevel }, quick
-	f.subnets.list = func() ([]net.Addr, error) {
-		_, subnet, err := net.ParseCIDR(own)
-		if err != nil {
-			return nil, err
-		}
-		return []net.Addr{subnet}, nil
+	f.nets, f.level, f.timing = func() *network.Set { return nets }, func() uint16 { return inside.Level }, quick
+	f.subnets.list = func() (datadir.Interfaces, error) {
+		subnet, err := netip.ParsePrefix(own)
+		return datadir.Interfaces{Subnets: []netip.Prefix{subnet}}, err
 	}
 	f.SetStacks(noStacks{})
 	return f
@@ -77,7 +76,7 @@ func through(target string, gateway vl1.Address, audience ...string) network.Gat
 }
 
 func TestWayToTarget(t *testing.T) {
-	const inside, outside = "10.9.0.1", "invalid IP"
+	const fromService, outside = "10.9.0.1", "invalid IP"
 	policy := func(text string) func(*network.Network) { return func(n *network.Network) { n.Policy = text } }
 	routes := func(all ...network.GatewayRoute) func(*network.Network) {
 		return func(n *network.Network) { n.GatewayRoutes = all }
@@ -88,26 +87,26 @@ func TestWayToTarget(t *testing.T) {
 		change        func(*network.Network)
 		want          string // the source address, or the error
 	}{
-		{"device", "10.9.0.11", "", nil, inside},
+		{"device", "10.9.0.11", "", nil, fromService},
 		{"blocked device", "10.9.0.13", "", nil, "device 0000000003 is not authorized"},
 		{"address without a device", "10.9.0.77", "", nil, outside},
 		{"computed address", lan.RFC4193(1).Addr().String(), "", nil, "service dns has no address of that IP version: add one with --address"},
-		{"behind a gateway", "192.168.7.53", "", nil, inside},
-		{"behind a plain route", "172.16.1.1", "", nil, inside},
+		{"behind a gateway", "192.168.7.53", "", nil, fromService},
+		{"behind a plain route", "172.16.1.1", "", nil, fromService},
 		{"narrower route of a blocked gateway", "172.16.3.1", "", nil, "no gateway to 172.16.3.0/24 is authorized"},
 		{"only behind an exit node", "192.0.2.1", "", nil, outside},
 		{"server in the LAN", "192.168.7.53", lan7, nil, outside},
-		{"server in a wider range", "192.168.7.53", "192.168.0.0/16", nil, inside},
+		{"server in a wider range", "192.168.7.53", "192.168.0.0/16", nil, fromService},
 		{"server is a device", "10.9.0.11", "10.9.0.0/24", nil, outside},
-		{"allowed device", "10.9.0.11", "", policy("dns reaches pi on dns"), inside},
+		{"allowed device", "10.9.0.11", "", policy("dns reaches pi on dns"), fromService},
 		{"other port", "10.9.0.11", "", policy("dns reaches pi on tcp/53"), "the policy lacks the sentence: dns reaches pi on udp/53"},
 		{"everybody is no service", "10.9.0.11", "", policy("everybody reaches everybody"), "the policy lacks the sentence: dns reaches pi on udp/53"},
-		{"allowed host", "192.168.7.53", "", policy("dns reaches 192.168.7.53"), inside},
+		{"allowed host", "192.168.7.53", "", policy("dns reaches 192.168.7.53"), fromService},
 		{"only its gateway", "192.168.7.53", "", policy("dns reaches gw"), "the policy lacks the sentence: dns reaches 192.168.7.53 on udp/53"},
-		{"server is a device, service is named", "10.9.0.11", "10.9.0.0/24", policy("dns reaches pi"), inside},
+		{"server is a device, service is named", "10.9.0.11", "10.9.0.0/24", policy("dns reaches pi"), fromService},
 		{"server is a device, service is not named", "10.9.0.11", "10.9.0.0/24", policy("gw reaches pi"), outside},
-		{"route for some", "192.168.7.53", "", routes(through(lan7, 2, "pi")), inside},
-		{"route for all goes first", "192.168.7.53", "", routes(through(lan7, 3, "pi"), through(lan7, 2)), inside},
+		{"route for some", "192.168.7.53", "", routes(through(lan7, 2, "pi")), fromService},
+		{"route for all goes first", "192.168.7.53", "", routes(through(lan7, 3, "pi"), through(lan7, 2)), fromService},
 		{
 			"two sites", "192.168.7.53", "", routes(through(lan7, 2, "pi"), through(lan7, 1, "gw")),
 			"several sites have the range 192.168.7.0/24: add a narrower route to this address",
@@ -123,10 +122,10 @@ func TestWayToTarget(t *testing.T) {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 		n, _ := f.nets().Network(lan)
-		if allocations := testing.AllocsPerRun(10, func() { Locate(f.nets(), n.Network, to.Addr()) }); allocations > 0 {
+		if allocations := testing.AllocsPerRun(10, func() { inside.Locate(f.nets(), n.Network, to.Addr()) }); allocations > 0 {
 			t.Errorf("%s: %v allocations", c.name, allocations)
 		}
-		f.level = func() uint16 { return InsideLevel - 1 }
+		f.level = func() uint16 { return inside.Level - 1 }
 		if from, err := f.dnsDialer(lan).source(network.UDP, to); from.IsValid() || err != nil {
 			t.Errorf("%s at the level before: %s, %v", c.name, from, err)
 		}
@@ -170,7 +169,7 @@ func TestResolverHealth(t *testing.T) {
 	if n := queries.Load(); n > 0 {
 		t.Errorf("%d queries to a resolver outside, without a cause", n)
 	}
-	f.SuspectResolver(lan, netip.MustParseAddrPort(outside))
+	f.Resolvers().SuspectResolver(lan, netip.MustParseAddrPort(outside))
 	await("10.9.0.11:53", outside)
 	answers.Store(true)
 	await("10.9.0.11:53")

@@ -16,7 +16,9 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/datadir"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/vl2"
 	"github.com/rootd/rootd/transport/wait"
@@ -46,7 +48,7 @@ type Forwarder struct {
 	log    *slog.Logger
 	timing timing
 
-	stacks  Stacks // nil: only the routes of this machine lead to targets
+	stacks  inside.Stacks // nil: only the routes of this machine lead to targets
 	subnets ownSubnets
 
 	connections, flows *table           // of TCP and of UDP
@@ -63,7 +65,7 @@ func New(member uint16, view *fsm.View, log *slog.Logger) *Forwarder {
 	most := maxOpen()
 	return &Forwarder{
 		member: member, nets: func() *network.Set { return view.State().Networks }, log: log, timing: defaultTiming, checks: map[Port]*check{},
-		level: func() uint16 { return view.State().Feature() }, subnets: ownSubnets{list: net.InterfaceAddrs},
+		level: func() uint16 { return view.State().Feature() }, subnets: ownSubnets{list: datadir.ReadInterfaces},
 		resolvers:   map[resolver]*check{},
 		connections: newTable(tcpPerDevice, most, tcpEvictAfter), flows: newTable(udpPerDevice, most, udpEvictAfter),
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/problem"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -35,8 +36,12 @@ func (f *Forwarder) dnsDialer(id vl2.NetworkID) dialer {
 	return d
 }
 
-// DialResolver opens a connection from the DNS service of a network to one of its resolvers. protocol is "tcp" or "udp".
-func (f *Forwarder) DialResolver(ctx context.Context, id vl2.NetworkID, protocol string, to netip.AddrPort) (net.Conn, error) {
+// Resolvers returns the connections of the DNS services to their resolvers, for package names.
+func (f *Forwarder) Resolvers() inside.Resolvers { return resolverDialer{f} }
+
+type resolverDialer struct{ *Forwarder }
+
+func (f resolverDialer) DialResolver(ctx context.Context, id vl2.NetworkID, protocol string, to netip.AddrPort) (net.Conn, error) {
 	if protocol == "tcp" {
 		return f.dnsDialer(id).tcp(ctx, to)
 	}
@@ -44,7 +49,7 @@ func (f *Forwarder) DialResolver(ctx context.Context, id vl2.NetworkID, protocol
 }
 
 // SuspectResolver has a resolver checked at once, after it has left a query unanswered.
-func (f *Forwarder) SuspectResolver(id vl2.NetworkID, at netip.AddrPort) {
+func (f resolverDialer) SuspectResolver(id vl2.NetworkID, at netip.AddrPort) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if c := f.resolvers[resolver{id, at}]; c != nil {
@@ -90,7 +95,7 @@ func (f *Forwarder) isInside(r resolver) bool {
 	if !exists {
 		return false
 	}
-	_, isInside := Locate(set, n.Network, r.at.Addr())
+	_, isInside := inside.Locate(set, n.Network, r.at.Addr())
 	return isInside
 }
 
@@ -110,8 +115,8 @@ func (f *Forwarder) tryResolver(ctx context.Context, c *check, r resolver) error
 		return nil
 	}
 	c.isSuspected.Store(true) // the check is repeated before it counts
-	if isInside && f.level() < InsideLevel {
-		return fmt.Errorf("an address inside the network needs feature level %d: rootctl upgrade finalize", InsideLevel)
+	if isInside && f.level() < inside.Level {
+		return fmt.Errorf("an address inside the network needs feature level %d: rootctl upgrade finalize", inside.Level)
 	}
 	return err
 }

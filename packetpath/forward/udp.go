@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 )
 
 // udpIdle is the idle timeout of a flow. After it, the target sees the device's next packet come from a new port.
@@ -190,17 +191,17 @@ func (f *flows) answers(w *flow) {
 
 // receiverOf returns a function that waits for a packet of a target. It takes a buffer only when a packet has arrived.
 func receiverOf(target net.Conn) (func() (*[largeBuffer]byte, int, error), error) {
-	inside, isInside := target.(Datagrams)
+	datagrams, isInside := target.(inside.Datagrams)
 	if !isInside {
 		socket, err := target.(*net.UDPConn).SyscallConn()
 		return func() (*[largeBuffer]byte, int, error) { return receive(socket) }, err
 	}
 	return func() (*[largeBuffer]byte, int, error) {
-		if err := inside.Wait(); err != nil {
+		if err := datagrams.Wait(); err != nil {
 			return nil, 0, err
 		}
 		b := buffers.Get().(*[largeBuffer]byte)
-		n, err := inside.Read(b[:])
+		n, err := datagrams.Read(b[:])
 		if err != nil {
 			buffers.Put(b)
 		}

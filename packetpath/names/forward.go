@@ -12,6 +12,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -28,16 +29,8 @@ const (
 	maxDeviceForwards = 100
 )
 
-// Resolvers connects to the resolvers of networks, and checks them. Package forward implements it.
-type Resolvers interface {
-	// DialResolver opens a connection by "tcp" or "udp".
-	DialResolver(ctx context.Context, id vl2.NetworkID, protocol string, to netip.AddrPort) (net.Conn, error)
-	// SuspectResolver reports that a resolver has left a query unanswered.
-	SuspectResolver(id vl2.NetworkID, at netip.AddrPort)
-}
-
 // SetResolvers lets the server reach resolvers inside networks. Call it before [Names.Serve].
-func (n *Names) SetResolvers(r Resolvers) { n.resolvers = r }
+func (n *Names) SetResolvers(r inside.Resolvers) { n.resolvers = r }
 
 // directResolvers uses only the routes of this machine.
 type directResolvers struct{}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 )
 
 // A resolver of the network often sends the network's domain back here. If that domain is shared, an unknown name would circle until a
@@ -57,7 +57,7 @@ func (z *zone) withoutLoops(resolvers []netip.AddrPort, q *dns.Msg, asked dns.Qu
 	knowsAll := isShared && len(state.Members) <= 1
 	sender, _ := z.holder(state.Networks, n.Network, from)
 	return slices.DeleteFunc(slices.Clone(resolvers), func(to netip.AddrPort) bool {
-		place, isInside := forward.Locate(state.Networks, n.Network, to.Addr())
+		place, isInside := inside.Locate(state.Networks, n.Network, to.Addr())
 		isOnPath := isInside && sender != nil && place.Has(sender.Address)
 		if to.Addr() == from || (isOnPath && !place.IsRouted) {
 			return mayHaveReturned || !knowsAll

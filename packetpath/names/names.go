@@ -31,6 +31,7 @@ import (
 
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/count"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
@@ -44,7 +45,7 @@ type Names struct {
 	counters Counters
 	timeout  time.Duration // for upstream resolvers
 
-	resolvers Resolvers
+	resolvers inside.Resolvers
 	portal    portal
 
 	asked       singleflight.Group // questions to resolvers

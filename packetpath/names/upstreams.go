@@ -46,10 +46,10 @@ func upstreams(n *network.Network) (all []*upstream) {
 // their own suffix.
 func (ix *index) upstreamOf(name string) *upstream {
 	for _, u := range ix.upstreams {
-		if u.suffix == "." && neverOutside(name) && !(ix.network.SharedDomain && isBelow(name, ix.domain)) {
+		if u.suffix == "." && neverOutside(name) && !(ix.network.SharedDomain && dns.IsSubDomain(ix.domain, name)) {
 			return nil
 		}
-		if isBelow(name, u.suffix) {
+		if dns.IsSubDomain(u.suffix, name) {
 			return u
 		}
 	}
@@ -62,12 +62,6 @@ func neverOutside(name string) bool {
 	return slices.Contains([]string{"zt", "localhost", "invalid", "onion"}, last)
 }
 
-// isBelow reports whether a canonical name is a domain or lies below it.
-func isBelow(name, domain string) bool {
-	rest, ok := strings.CutSuffix(name, domain)
-	return ok && (rest == "" || domain == "." || strings.HasSuffix(rest, "."))
-}
-
 // isShared reports whether a resolver has the names that a zone of the network lacks. A resolver for a suffix above the network's domain
 // does not share it.
 func (ix *index) isShared(name, zone string) bool {
@@ -76,7 +70,7 @@ func (ix *index) isShared(name, zone string) bool {
 	case u == nil:
 		return false
 	case zone == ix.domain:
-		return ix.network.SharedDomain || isBelow(u.suffix, ix.domain)
+		return ix.network.SharedDomain || dns.IsSubDomain(ix.domain, u.suffix)
 	}
 	return u.suffix != "."
 }

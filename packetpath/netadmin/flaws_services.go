@@ -9,6 +9,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/packetpath/names"
 )
 
@@ -51,7 +52,7 @@ func targetFlawOf(set *network.Set, n *network.Entry, s *network.Service, protoc
 		}
 		return ""
 	}
-	place, isInside := forward.Locate(set, n.Network, to.Addr())
+	place, isInside := inside.Locate(set, n.Network, to.Addr())
 	_, isService := n.Service(to.Addr())
 	switch {
 	case isInside:

@@ -15,13 +15,16 @@ import (
 	"gvisor.dev/gvisor/pkg/waiter"
 
 	"github.com/rootd/rootd/fsm/network"
-	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/vl2"
 )
 
 // A service connects to its targets and resolvers from its own address, as a device would. dialed.go routes the packets.
 
-var _ forward.Stacks = (*Services)(nil)
+// Stacks returns the IP stacks of the networks, for the Forwarder to connect from.
+func (s *Services) Stacks() inside.Stacks { return stacks{s} }
+
+type stacks struct{ *Services }
 
 var (
 	errNotServed = errors.New("this server does not serve the network yet")
@@ -38,7 +41,7 @@ type endpoint struct {
 }
 
 // openEndpoint returns a socket that is bound to a port of this member.
-func (s *Services) openEndpoint(id vl2.NetworkID, protocol uint8, from netip.Addr, to netip.AddrPort) (*endpoint, error) {
+func (s stacks) openEndpoint(id vl2.NetworkID, protocol uint8, from netip.Addr, to netip.AddrPort) (*endpoint, error) {
 	n := s.node(id)
 	if n == nil {
 		return nil, errNotServed
@@ -100,8 +103,8 @@ func systemError(err tcpip.Error) error {
 	return errors.New(err.String())
 }
 
-// DialTCP implements [forward.Stacks].
-func (s *Services) DialTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (forward.Conn, error) {
+// DialTCP implements [inside.Stacks].
+func (s stacks) DialTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (inside.Conn, error) {
 	e, err := s.openEndpoint(id, network.TCP, from, to)
 	if err != nil {
 		return nil, err
@@ -115,8 +118,8 @@ func (s *Services) DialTCP(ctx context.Context, id vl2.NetworkID, from netip.Add
 
 var errProbeAnswered = errors.New("the port is open")
 
-// ProbeTCP implements [forward.Stacks]. The IP stack never gets the SYN-ACK, so the handshake does not complete.
-func (s *Services) ProbeTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) error {
+// ProbeTCP implements [inside.Stacks]. The IP stack never gets the SYN-ACK, so the handshake does not complete.
+func (s stacks) ProbeTCP(ctx context.Context, id vl2.NetworkID, from netip.Addr, to netip.AddrPort) error {
 	e, err := s.openEndpoint(id, network.TCP, from, to)
 	if err != nil {
 		return err
@@ -132,7 +135,7 @@ func (s *Services) ProbeTCP(ctx context.Context, id vl2.NetworkID, from netip.Ad
 	return nil
 }
 
-// answersProbe reports whether a packet is the SYN-ACK that [Services.ProbeTCP] waits for, and ends that wait.
+// answersProbe reports whether a packet is the SYN-ACK that [stacks.ProbeTCP] waits for, and ends that wait.
 func (n *node) answersProbe(t *tuple, flags byte) bool {
 	if flags&(flagSYN|flagACK) != flagSYN|flagACK {
 		return false
@@ -144,8 +147,8 @@ func (n *node) answersProbe(t *tuple, flags byte) bool {
 	return isProbed
 }
 
-// DialUDP implements [forward.Stacks].
-func (s *Services) DialUDP(id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (forward.Datagrams, error) {
+// DialUDP implements [inside.Stacks].
+func (s stacks) DialUDP(id vl2.NetworkID, from netip.Addr, to netip.AddrPort) (inside.Datagrams, error) {
 	e, err := s.openEndpoint(id, network.UDP, from, to)
 	if err != nil {
 		return nil, err

@@ -24,6 +24,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/packetpath/services"
 	"github.com/rootd/rootd/transport/vl1"
 )
@@ -35,10 +36,10 @@ func dialingCluster(t *testing.T, members int, options func(*services.Options)) 
 	l := newCluster(t, members, func(n *network.Network) {
 		n.Services[0].Addresses = append(n.Services[0].Addresses, serviceIPv6)
 	}, options)
-	l.Apply(&fsm.Set{Key: "feature_level", Value: strconv.Itoa(forward.InsideLevel)})
+	l.Apply(&fsm.Set{Key: "feature_level", Value: strconv.Itoa(inside.Level)})
 	for _, m := range l.members {
 		l.until("the services have the feature level", func() bool {
-			c, err := m.services.DialUDP(l.id, serviceIP, netip.MustParseAddrPort("10.1.0.2:7"))
+			c, err := m.services.Stacks().DialUDP(l.id, serviceIP, netip.MustParseAddrPort("10.1.0.2:7"))
 			return err == nil && c.Close() == nil
 		})
 	}
@@ -81,11 +82,11 @@ func (l *lab) dial(from *member, to netip.Addr) (tcp, udp net.Conn) {
 	}
 	ctx, cancel := context.WithTimeout(l.Context(), patience)
 	defer cancel()
-	tcp, err := from.services.DialTCP(ctx, l.id, source, netip.AddrPortFrom(to, 7))
+	tcp, err := from.services.Stacks().DialTCP(ctx, l.id, source, netip.AddrPortFrom(to, 7))
 	if err != nil {
 		l.Fatalf("member %d: %v; %+v", from.ID, err, from.services.Stats())
 	}
-	udp, err = from.services.DialUDP(l.id, source, netip.AddrPortFrom(to, 7))
+	udp, err = from.services.Stacks().DialUDP(l.id, source, netip.AddrPortFrom(to, 7))
 	if err != nil {
 		l.Fatal(err)
 	}
@@ -138,7 +139,7 @@ func TestDialedFlowsNeedNoState(t *testing.T) {
 	m.serveEcho(m.ip)
 	answers := 0
 	l.until("50 answers", func() bool {
-		c, err := l.members[1].services.DialUDP(l.id, serviceIP, netip.AddrPortFrom(m.ip, 7))
+		c, err := l.members[1].services.Stacks().DialUDP(l.id, serviceIP, netip.AddrPortFrom(m.ip, 7))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -165,10 +166,10 @@ func TestProbePort(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for _, from := range l.members {
-		if err := from.services.ProbeTCP(ctx, l.id, serviceIP, netip.AddrPortFrom(m.ip, 7)); err != nil {
+		if err := from.services.Stacks().ProbeTCP(ctx, l.id, serviceIP, netip.AddrPortFrom(m.ip, 7)); err != nil {
 			t.Errorf("member %d: %v", from.ID, err)
 		}
-		if err := from.services.ProbeTCP(ctx, l.id, serviceIP, netip.AddrPortFrom(m.ip, 8)); !errors.Is(err, syscall.ECONNREFUSED) {
+		if err := from.services.Stacks().ProbeTCP(ctx, l.id, serviceIP, netip.AddrPortFrom(m.ip, 8)); !errors.Is(err, syscall.ECONNREFUSED) {
 			t.Errorf("member %d, closed port: %v", from.ID, err)
 		}
 	}
@@ -177,7 +178,7 @@ func TestProbePort(t *testing.T) {
 		t.Errorf("the program has accepted %d connections", n)
 	}
 
-	c, err := l.services.DialUDP(l.id, serviceIP, netip.AddrPortFrom(m.ip, 8))
+	c, err := l.services.Stacks().DialUDP(l.id, serviceIP, netip.AddrPortFrom(m.ip, 8))
 	if err != nil {
 		t.Fatal(err)
 	}

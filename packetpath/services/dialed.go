@@ -14,7 +14,7 @@ import (
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
-	"github.com/rootd/rootd/packetpath/forward"
+	"github.com/rootd/rootd/packetpath/internal/inside"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/wait"
 )
@@ -49,7 +49,7 @@ func randomPort(state *fsm.State, id table.MemberID) uint16 {
 
 // isDialed reports whether a flow has a port from which members dial.
 func (c *conf) isDialed(t *tuple) bool {
-	return t.service.Port() >= firstDialPort && c.level >= forward.InsideLevel && c.port(t).Service == ""
+	return t.service.Port() >= firstDialPort && c.level >= inside.Level && c.port(t).Service == ""
 }
 
 // passToDialer sends an answer to the member that has its port. It returns false if that is this member.
@@ -72,12 +72,12 @@ func (c *conf) isAnswerThrough(set *network.Set, device vl1.Address, packet []by
 	if !ok || flags&(flagSYN|flagACK) == flagSYN || !c.isDialed(&t) {
 		return false
 	}
-	place, isInside := forward.Locate(set, c.Network, t.device.Addr())
+	place, isInside := inside.Locate(set, c.Network, t.device.Addr())
 	return isInside && place.Route != nil && place.Has(device)
 }
 
-// GatewayChooser is implemented by a [Controller] that chooses the gateways of services.
-type GatewayChooser interface {
+// gatewayChooser is implemented by a [Controller] that chooses the gateways of services.
+type gatewayChooser interface {
 	// GatewayOfServices returns the gateway of a route that services use now, or 0.
 	GatewayOfServices(n *network.Network, r *network.GatewayRoute) vl1.Address
 }
@@ -95,7 +95,7 @@ const gatewayKeptFor = 500 // ms
 func (n *node) recipient(set *network.Set, p *stack.PacketBuffer) (vl1.Address, bool) {
 	c, ip := n.conf.Load(), destination(p)
 	if len(c.gateways) > 0 && n.chooser != nil {
-		if place, isInside := forward.Locate(set, c.Network, ip); isInside && place.Route != nil && !n.isReply(c, ip, p) {
+		if place, isInside := inside.Locate(set, c.Network, ip); isInside && place.Route != nil && !n.isReply(c, ip, p) {
 			chosen, now := c.gateways[place.Route], wait.Millis()
 			if now >= chosen.until.Load() {
 				chosen.address.Store(uint64(n.chooser.GatewayOfServices(c.Network, place.Route)))

@@ -48,7 +48,7 @@ type node struct {
 	wg      sync.WaitGroup
 	learned learned
 	ports   ports
-	// portProbes has a context.CancelCauseFunc for the tuple of each call of [Services.ProbeTCP].
+	// portProbes has a context.CancelCauseFunc for the tuple of each call of [stacks.ProbeTCP].
 	portProbes sync.Map
 
 	signing sync.Mutex // lets only one goroutine sign new credentials

@@ -84,7 +84,7 @@ type Forwarder interface {
 type Services struct {
 	Options
 	gateways  GatewayController // nil: the controller has none
-	chooser   GatewayChooser    // nil: the same
+	chooser   gatewayChooser    // nil: the same
 	counters  counters
 	nodes     atomic.Pointer[map[vl2.NetworkID]*node] // nil: no network has a service
 	workers   []*worker                               // set before nodes, and never changed after that
@@ -100,7 +100,7 @@ var _ packetpath.NetworkServices = (*Services)(nil)
 // New returns services that start with [Services.Serve].
 func New(o Options) *Services {
 	gateways, _ := o.Controller.(GatewayController)
-	chooser, _ := o.Controller.(GatewayChooser)
+	chooser, _ := o.Controller.(gatewayChooser)
 	return &Services{Options: o, gateways: gateways, chooser: chooser}
 }
 

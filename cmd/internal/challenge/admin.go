@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miekg/dns"
 	"golang.org/x/net/publicsuffix"
 
 	"github.com/rootd/rootd/cmd/internal/records"
@@ -167,7 +168,7 @@ func planZone(tx *records.Tx, n *network.Network, nameServer string) (*records.C
 		switch {
 		case other.Network == n.ID && other.Domain == z.Domain && z.NameServer == "":
 			z.NameServer = other.NameServer
-		case other.Network != n.ID && (isIn(z.Domain, other.Domain) || isIn(other.Domain, z.Domain)):
+		case other.Network != n.ID && (dns.IsSubDomain(other.Domain, z.Domain) || dns.IsSubDomain(z.Domain, other.Domain)):
 			why := fmt.Sprintf("network %s has certificates for %s, so its devices could prove the same names", other.Network, other.Domain)
 			return nil, admin.Refuse("", why, "give each network a separate domain")
 		}
@@ -177,7 +178,7 @@ func planZone(tx *records.Tx, n *network.Network, nameServer string) (*records.C
 		z.NameServer = defaultNameServer(z.Domain, portal, len(tx.State.Members))
 	}
 	switch {
-	case isIn(portal, z.Domain):
+	case dns.IsSubDomain(z.Domain, portal):
 		return nil, admin.Refuse("", fmt.Sprintf("delegating %s would remove the portal %s from the public DNS", z.Domain, portal),
 			"give the network a domain of its own, such as home."+z.Domain)
 	case z.NameServer == "":
@@ -185,7 +186,7 @@ func planZone(tx *records.Tx, n *network.Network, nameServer string) (*records.C
 			"give the network a domain of its own, such as home."+z.Domain+"; or, if it has none, give --name-server")
 	case len(z.NameServer) > maxName || !hostName.MatchString(z.NameServer):
 		return nil, admin.Refuse("", fmt.Sprintf("the name server %.80q is not a domain name", z.NameServer), "write one such as ns.example.com")
-	case isIn(z.NameServer, z.Domain):
+	case dns.IsSubDomain(z.Domain, z.NameServer):
 		return nil, admin.Refuse("", "the name server cannot be inside "+z.Domain+", whose names are not public", "choose a name beside it")
 	}
 	return z, nil

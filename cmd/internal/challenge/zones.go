@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miekg/dns"
+
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/network"
@@ -75,10 +77,11 @@ func isCurrent(state *fsm.State, domain string, g *records.CertificateGrant) boo
 // checkNetwork returns why the devices of a network cannot get certificates, or nil.
 func checkNetwork(n *network.Network) *admin.Error {
 	name, domain := cmp.Or(n.Name, n.ID.String()), names.Domain(n)
+	_, hasDNS := n.DNSService()
 	switch {
 	case n.Public:
 		return conflict("network "+name+" is public, so anybody could get a certificate in its domain", "make the network private")
-	case !slices.ContainsFunc(n.Services, func(s network.Service) bool { return s.Names }):
+	case !hasDNS:
 		return conflict("network "+name+" has no DNS service", "rootctl network service add "+n.ID.String()+" dns")
 	case !serviceAddress(n).IsValid():
 		return conflict("the DNS service of network "+name+" forwards TCP port 80, which ACME clients need", "move that forward")
@@ -125,7 +128,7 @@ func (s *Service) zoneOf(id vl2.NetworkID) *zone {
 // zoneWith returns the served zone that has a name, or nil.
 func (s *Service) zoneWith(name string) *zone {
 	for _, z := range s.zones() {
-		if z.unfit == nil && isIn(name, z.Domain) {
+		if z.unfit == nil && dns.IsSubDomain(z.Domain, name) {
 			return z
 		}
 	}
@@ -157,9 +160,6 @@ var hostName = regexp.MustCompile(`^(?:[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?\.)+[
 // maxName leaves room for the label of a challenge.
 const maxName = 253 - len(challengeLabel)
 
-// isIn reports whether a name is a domain, or below it.
-func isIn(name, domain string) bool { return name == domain || strings.HasSuffix(name, "."+domain) }
-
 // plain returns a name in lower case, without a final dot.
 func plain(name string) string {
 	return strings.ToLower(strings.TrimSuffix(strings.TrimSpace(name), "."))
@@ -168,13 +168,13 @@ func plain(name string) string {
 // wholeName completes a name that is whole or relative to a domain. It may be a wildcard. With a final dot, it is whole.
 func wholeName(text, domain string) (string, error) {
 	name := plain(text)
-	if !isIn(name, domain) && !strings.HasSuffix(text, ".") {
+	if !dns.IsSubDomain(domain, name) && !strings.HasSuffix(text, ".") {
 		name += "." + domain
 	}
 	switch {
 	case len(name) > maxName || !hostName.MatchString(strings.TrimPrefix(name, wildcard)):
 		return "", admin.Refuse("", fmt.Sprintf("%.80q is not a name for a certificate", text), "write one such as nas, nas."+domain+" or *.nas")
-	case !isIn(name, domain):
+	case !dns.IsSubDomain(domain, name):
 		return "", admin.Refuse("", name+" is not in the domain of the network, "+domain, "")
 	}
 	return name, nil

@@ -22,6 +22,7 @@ type ownAddresses struct {
 	m        *member
 	sockets  []udp.SourceSetter
 	problems atomic.Pointer[[]problem.Problem]
+	gone     atomic.Pointer[[]netip.Addr] // the addresses that the machine had lost at the last check
 
 	mu      sync.Mutex // guards the following fields, and the changes of the endpoints
 	record  datadir.Addresses
@@ -104,6 +105,7 @@ func (o *ownAddresses) check(ctx context.Context) {
 	if c.PlanetIsDue() {
 		inUse = c.Endpoints()
 	}
+	o.gone.Store(new(o.record.Lost(inUse, machine)))
 	o.report(lostAddresses(o.m.dir, &o.record, inUse, machine))
 }
 
@@ -198,5 +200,6 @@ func (o *ownAddresses) lost() []problem.Problem {
 
 // isGone reports whether the last check has found that the machine has lost an address. Any goroutine may call it.
 func (o *ownAddresses) isGone(ip netip.Addr) bool {
-	return slices.ContainsFunc(o.lost(), func(p problem.Problem) bool { return p.Subject == ip.String() })
+	gone := o.gone.Load()
+	return gone != nil && slices.Contains(*gone, ip)
 }

@@ -421,8 +421,8 @@ func (m *member) wire() error {
 		Member: c.ID(), Self: m.dir.Identity.Identity, View: c.View(), Controller: m.networks, Web: m.challenges,
 		Names: m.names, Forwarder: m.forwards, Log: m.log,
 	})
-	m.forwards.SetStacks(m.services)
-	m.names.SetResolvers(m.forwards)
+	m.forwards.SetStacks(m.services.Stacks())
+	m.names.SetResolvers(m.forwards.Resolvers())
 	m.names.SetPortal(func() string { return m.portal.Load().Host() })
 	m.root.SetServices(m.services)
 	m.networks.SetFrames(m.services)

@@ -1,4 +1,4 @@
-package forward
+package inside
 
 import (
 	"cmp"
@@ -12,10 +12,6 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2/policy"
 )
-
-// InsideLevel is the feature level from which members connect to addresses inside a network. An older member would reset such a connection
-// if the target is attached to it.
-const InsideLevel = 8
 
 // Place is where an address lies inside a network.
 type Place struct {
