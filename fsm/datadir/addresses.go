@@ -32,27 +32,59 @@ type NamedAddress struct {
 	Address netip.Addr `json:"address"`
 	// First is the address before the first move, which the configuration may still have.
 	First netip.Addr `json:"first,omitzero"`
+	// Unproven are later addresses of the name, the newest last. They are endpoints beside Address, because the record may be wrong.
+	Unproven []netip.Addr `json:"unproven,omitempty"`
 }
+
+// maxUnproven leaves room in the planet for the other endpoints.
+const maxUnproven = 3
 
 // Confirm records that a name leads to an address of the endpoints. It reports whether the record has changed.
 func (n *NamedAddress) Confirm(name string, ip netip.Addr) (changed bool) {
-	before := *n
+	changed = name != n.Name || ip != n.Address
 	if ip != n.Address { // the operator has set it
 		n.First = netip.Addr{}
 	}
 	n.Name, n.Address = name, ip
-	return *n != before
+	return changed
 }
 
-// Move records that the endpoints have followed the name.
-func (n *NamedAddress) Move(to netip.Addr) { n.First, n.Address = cmp.Or(n.First, n.Address), to }
+// Move records that the endpoints have followed the name, and have no other address of it.
+func (n *NamedAddress) Move(to netip.Addr) {
+	n.First, n.Address, n.Unproven = cmp.Or(n.First, n.Address), to, nil
+}
+
+// Add records an unproven address. It drops the oldest one if there are too many.
+func (n *NamedAddress) Add(ip netip.Addr) {
+	n.Unproven = slices.Concat(n.Unproven[max(0, len(n.Unproven)+1-maxUnproven):], []netip.Addr{ip})
+}
+
+// Rewrite returns the endpoints of an earlier record as this one has them. An unproven address gets the ports of the proven one.
+func (n *NamedAddress) Rewrite(endpoints []netip.AddrPort, earlier NamedAddress) []netip.AddrPort {
+	isUnproven := func(e netip.AddrPort) bool { return slices.Contains(earlier.Unproven, e.Addr()) }
+	all := ReplaceAddress(slices.DeleteFunc(slices.Clone(endpoints), isUnproven), earlier.Address, n.Address)
+	proven := slices.Clone(all)
+	for _, ip := range n.Unproven {
+		for _, e := range proven {
+			if e.Addr() == n.Address {
+				all = append(all, netip.AddrPortFrom(ip, e.Port()))
+			}
+		}
+	}
+	return all
+}
 
 // Configure returns the endpoints of the configuration, with the address that the name had last.
 func (n *NamedAddress) Configure(endpoints []netip.AddrPort) []netip.AddrPort {
 	if !slices.Contains(addrsOf(endpoints), n.First) { // the operator has set another address since
 		n.First = netip.Addr{}
 	}
-	return ReplaceAddress(endpoints, n.First, n.Address)
+	endpoints = ReplaceAddress(endpoints, n.First, n.Address)
+	has := func(ip netip.Addr) bool { return slices.Contains(addrsOf(endpoints), ip) }
+	if !has(n.Address) || slices.ContainsFunc(n.Unproven, has) { // the operator has decided
+		n.Unproven = nil
+	}
+	return n.Rewrite(endpoints, *n)
 }
 
 // ReplaceAddress returns endpoints with another address in the place of one. Ports and order stay, and no endpoint appears twice.

@@ -34,3 +34,34 @@ func TestNamedAddressAtStart(t *testing.T) {
 	starts(3, 4)
 	starts(9, 9)
 }
+
+// TestUnprovenAddresses: they stand beside the proven one, also after a restart, until a move or the operator decides.
+func TestUnprovenAddresses(t *testing.T) {
+	ip := func(last byte) netip.Addr { return netip.AddrFrom4([4]byte{203, 0, 113, last}) }
+	at := func(lasts ...byte) (all []netip.AddrPort) {
+		for _, last := range lasts {
+			all = append(all, netip.AddrPortFrom(ip(last), 9993))
+		}
+		return all
+	}
+	expect := func(when string, got []netip.AddrPort, want ...byte) {
+		t.Helper()
+		if !slices.Equal(got, at(want...)) {
+			t.Errorf("%s: %v", when, got)
+		}
+	}
+	n, endpoints := datadir.NamedAddress{Address: ip(1)}, at(1, 100)
+	for last := range byte(4) {
+		earlier := n
+		n.Add(ip(2 + last))
+		endpoints = n.Rewrite(endpoints, earlier)
+	}
+	expect("four are added", endpoints, 1, 100, 3, 4, 5)
+	expect("restart", new(n).Configure(at(1, 100)), 1, 100, 3, 4, 5)
+	expect("the operator sets one of them", new(n).Configure(at(4)), 4)
+	expect("the operator sets both", new(n).Configure(at(1, 4)), 1, 4)
+	earlier := n
+	n.Move(ip(5))
+	expect("one is proven", n.Rewrite(endpoints, earlier), 5, 100)
+	expect("restart after that", n.Configure(at(1, 100)), 5, 100)
+}

@@ -31,6 +31,9 @@ type ownAddresses struct {
 	// Only [ownAddresses.watchName] uses the following fields.
 	left   netip.Addr // the address before the last move of the name
 	leftAt time.Time
+	answer nameAnswer
+
+	jobs jobWatch
 }
 
 // listenForClients opens a socket for clients, and keeps it for [ownAddresses.setSources].

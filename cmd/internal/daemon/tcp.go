@@ -46,7 +46,10 @@ func (m *member) listenTCP(ctx context.Context) {
 	m.tcp = tcprelay.New(tcprelay.Options{
 		Listeners: listeners, Root: m.dir.Identity.Address, Logger: m.log, Most: maxTCP(), ListenUDP: m.relayPorts.listenUDP,
 		Limits: tcprelay.Limits{Connections: c.Connections, Browsers: c.PageConnections, Queue: int(c.Queue), PacketRate: c.PacketRate, Idle: tcpIdle},
-		Web:    func(c net.Conn) bool { p := m.portal.Load(); return p != nil && p.ServeConn(c) },
+		Web: func(c net.Conn) bool {
+			p := m.portal.Load()
+			return p != nil && p.ServeConn(m.addresses.watchForJob(c))
+		},
 		Planet: func() *vl1.World {
 			if p := m.cluster.View().State().Planet; p != nil {
 				return p.World

@@ -20,7 +20,7 @@ type homeServer struct {
 	dnsIP       string
 }
 
-const homeName = "zt.example.com"
+const homeName, oldIP = "zt.example.com", "81.0.0.50"
 
 // setName makes the name of the server lead to an address.
 func (h *homeServer) setName(ip string) {
@@ -50,16 +50,14 @@ func (h *homeServer) addComputer(name, ip string, lan, version int) (c *containe
 	return c, printed
 }
 
-// TestOnlyServerGetsANewAddress: devices with the job come back, also one that was off, but none takes a planet from another server.
-func TestOnlyServerGetsANewAddress(t *testing.T) {
-	t.Parallel()
+// newHomeServer returns nil outside the namespaces of the test.
+func newHomeServer(t *testing.T) *homeServer {
 	clients := testenv.ZeroTier(t)
 	b, inside := isolatedAsRoot(t, []string{"nft", "conntrack", "dnsmasq", "cron", "openssl"}, nil)
 	if !inside {
-		return
+		return nil
 	}
 	addHub(t)
-	const oldIP, newIP = "81.0.0.50", "81.0.0.60"
 	h := &homeServer{office: &office{T: t, programs: b, clients: [2]string{clients.One, clients.Other}}}
 	h.dns, h.dnsIP = h.addServer(0)
 	h.setName(oldIP)
@@ -73,14 +71,54 @@ func TestOnlyServerGetsANewAddress(t *testing.T) {
 	h.useDNS(h.server)
 	h.members, h.planet = []*container{h.server}, t.TempDir()+"/planet"
 	h.server.must("%s init --endpoint %s:9993; cp %s/planet %s", h.rootctl(), oldIP, memberDir, h.planet)
-	start := func() {
-		h.server.must("setsid %s -data-dir %s -endpoints %s:9993 >>/run/rootd.log 2>&1 & echo $! >/run/rootd.pid", b.rootd(), memberDir, oldIP)
-		h.server.until("%s status", h.rootctl())
-	}
-	start()
+	h.start()
 	h.printLogOnFailure(h.server)
 	h.ctl("portal set " + homeName + " --no-acme || true") // it cannot fetch its own pages
 	h.network = regexp.MustCompile(`[0-9a-f]{16}`).FindString(h.ctl("network create home"))
+	return h
+}
+
+func (h *homeServer) start() {
+	h.server.must("setsid %s -data-dir %s -endpoints %s:9993 >>/run/rootd.log 2>&1 & echo $! >/run/rootd.pid", h.programs.rootd(), memberDir, oldIP)
+	h.server.until("%s status", h.rootctl())
+}
+
+// TestWrongRecordKeepsTheAddress: the name leads to another machine, which the server cannot test without hairpin NAT.
+func TestWrongRecordKeepsTheAddress(t *testing.T) {
+	t.Parallel()
+	h := newHomeServer(t)
+	if h == nil {
+		return
+	}
+	const wrongIP = "81.0.0.66"
+	laptop, _ := h.addComputer("laptop", "192.168.1.10", 1, 0)
+	h.server.until("grep -F %s %s/addresses.json", homeName, memberDir)
+	h.setName(wrongIP)
+	h.server.until("grep 'name of the portal leads' /run/rootd.log")
+	if planet := h.ctl("planet inspect current"); strings.Contains(planet, wrongIP) || !strings.Contains(planet, oldIP) {
+		t.Fatalf("while a device uses the old address, the planet is\n%s", planet)
+	}
+
+	// Without a device, the server cannot distinguish a wrong record from a move.
+	h.killClient(laptop)
+	h.server.until("%s planet inspect current | grep -F %s:9993", h.rootctl(), wrongIP)
+	h.stopMember(h.server, "TERM")
+	h.start()
+	laptop.must("zerotier-one -U -d %s >/dev/null 2>&1", laptop.home)
+	laptop.until("ping -c 1 -W 1 %s", regexp.MustCompile(`\d+(\.\d+){3}`).FindString(h.ctl("network service list home")))
+	if planet := h.ctl("planet inspect current"); !strings.Contains(planet, oldIP) || !strings.Contains(planet, wrongIP) {
+		t.Errorf("after a restart, the planet is\n%s", planet)
+	}
+}
+
+// TestOnlyServerGetsANewAddress: devices with the job come back, also one that was off, but none takes a planet from another server.
+func TestOnlyServerGetsANewAddress(t *testing.T) {
+	t.Parallel()
+	h := newHomeServer(t)
+	if h == nil {
+		return
+	}
+	const newIP = "81.0.0.60"
 	laptop, printed := h.addComputer("laptop", "192.168.1.10", 1, 0)
 	nas, _ := h.addComputer("nas", "192.168.3.10", 3, 1)
 	desk, _ := h.addComputer("desk", "192.168.5.10", 5, 0)
@@ -132,7 +170,7 @@ func TestOnlyServerGetsANewAddress(t *testing.T) {
 	misled.must("cmp %s/planet %s", misled.home, h.planet)
 
 	h.stopMember(h.server, "TERM") // its configuration still has the old address
-	start()
+	h.start()
 	if shown := h.ctl("network invite home") + h.ctl("status || true"); strings.Contains(shown, oldIP) || !strings.Contains(shown, newIP) {
 		t.Errorf("after a restart, the server does not name only its new address:\n%s", shown)
 	}
