@@ -1,6 +1,7 @@
 package challenge
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -174,6 +175,11 @@ func planZone(tx *records.Tx, n *network.Network, nameServer string) (*records.C
 		}
 	}
 	portal := portalName(tx)
+	if z.NameServer == "" && names.SharesDomain(n) {
+		return nil, admin.Refuse("", z.Domain+" is shared with a resolver, and delegating it would remove all its public records",
+			"a domain with public records gets no certificates: give the network a subdomain that has none; "+
+				"or, if the other names are all private, give --name-server")
+	}
 	if z.NameServer == "" {
 		z.NameServer = defaultNameServer(z.Domain, portal, len(tx.State.Members))
 	}
@@ -232,6 +238,8 @@ func (s *Service) changeGrant(tx *records.Tx, q *admin.CertificateGrantChange) e
 	switch {
 	case !q.Allowed && s.o.Names.Owns(q.Network, q.Device, name):
 		return admin.Refuse("", name+" leads to this device, so the device may always prove it", "rename the device, or remove the record")
+	case !q.Allowed && records.CertificateGrants.Get(tx, row.Key) == nil:
+		return checkNoneWasMeant(tx, q, name)
 	case !q.Allowed:
 		records.CertificateGrants.Delete(tx, row.Key)
 	case !exists:
@@ -244,4 +252,20 @@ func (s *Service) changeGrant(tx *records.Tx, q *admin.CertificateGrantChange) e
 		records.CertificateGrants.Put(tx, &records.CertificateGrant{Row: row, Name: name, Device: q.Device, Created: d.Created})
 	}
 	return nil
+}
+
+// checkNoneWasMeant refuses to disallow a name that a device lacks, if a grant stays that has this device or this name. The request may
+// have a typing mistake, and the operator would believe that the grant has ended.
+func checkNoneWasMeant(tx *records.Tx, q *admin.CertificateGrantChange, name string) error {
+	var staying []string
+	for g := range records.CertificateGrants.All(tx) {
+		if g.Network == q.Network && (g.Device == q.Device || g.Name == name) {
+			staying = append(staying, g.Name+" for "+cmp.Or(tx.State.Networks.DeviceOrEmpty(q.Network, g.Device).Name, g.Device.String()))
+		}
+	}
+	if len(staying) == 0 {
+		return nil
+	}
+	why := fmt.Sprintf("%s is not an allowed name of device %s; still allowed: %s", name, q.Device, strings.Join(staying, ", "))
+	return admin.Refuse("", why, "nothing was changed; check the device and the name")
 }

@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm/build"
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/admin"
 )
 
@@ -22,6 +26,10 @@ func TestTurnOn(t *testing.T) {
 	}
 	withServices := func(all ...network.Service) func(*member) {
 		return func(m *member) { m.setNetwork(network.NetworkServices, network.Network{ID: home, Services: all}) }
+	}
+	shared := func(m *member) {
+		m.setNetwork(network.NetworkResolvers|network.NetworkSharedDomain,
+			network.Network{ID: home, Resolvers: []string{"192.0.2.53:53"}, SharedDomain: true})
 	}
 	beside := func(name string) func(*member) {
 		return func(m *member) { m.setDomain(office, name); m.must(m.turnOn(office, "ns.example.net")) }
@@ -42,6 +50,8 @@ func TestTurnOn(t *testing.T) {
 		{name: "server is an address", given: "203.0.113.1", refusal: "not a domain name"},
 		{name: "registered domain", prepare: withDomain("example.co.uk"), refusal: "all its public records"},
 		{name: "registered for this", prepare: withDomain("example.org"), given: "ns.example.com", want: "ns.example.com"},
+		{name: "shared domain", prepare: shared, refusal: "is shared with a resolver"},
+		{name: "shared with a private resolver", prepare: shared, given: "ns.example.com", want: "ns.example.com"},
 		{name: "no domain", prepare: withDomain(""), refusal: "does not exist in the public DNS"},
 		{name: "no DNS", prepare: withServices(), refusal: "has no DNS service"},
 		{
@@ -152,4 +162,29 @@ func TestNamesInCommands(t *testing.T) {
 	}
 	_, err := m.Certificates(t.Context(), &admin.CertificatesQuery{Network: home, Name: "$(id)"})
 	checkError(t, err, "not a name")
+}
+
+// TestDisallowWithAMistake: it succeeds only if no grant stays that the operator may have meant.
+func TestDisallowWithAMistake(t *testing.T) {
+	m := newMember(t)
+	m.must(m.allow(nas, "web", true))
+	checkError(t, m.allow(nas, "wbe", false), "still allowed: web."+domain+" for nas")
+	checkError(t, m.allow(laptop, "web", false), "still allowed: web."+domain+" for nas")
+	m.must(m.allow(laptop, "print", true))
+	for range 2 {
+		m.must(m.allow(nas, "web", false))
+	}
+	m.send(nas, "/update", "web", 1, http.StatusForbidden)
+}
+
+func TestCertbotHookFailsAtARefusal(t *testing.T) {
+	testenv.Program(t, "curl")
+	server := httptest.NewServer(newMember(t).deviceRoutes(home))
+	defer server.Close()
+	_, hook, _ := strings.Cut(clients(server.URL, "nas."+domain)[3].Text, "--manual-auth-hook ")
+	run := exec.CommandContext(t.Context(), "sh", "-c", "sh -c "+hook)
+	run.Env = append(os.Environ(), "no_proxy=*", "CERTBOT_DOMAIN=nas."+domain, "CERTBOT_VALIDATION="+valueOf(1))
+	if output, err := run.CombinedOutput(); err == nil || !strings.Contains(string(output), "not the own address of a device") {
+		t.Errorf("%v: %s", err, output)
+	}
 }

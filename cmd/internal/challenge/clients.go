@@ -32,7 +32,7 @@ func clients(url, name string) []admin.ACMEClient {
 		{Name: "lego 5", Text: fill(`HTTPREQ_ENDPOINT={url} lego run --dns httpreq --dns.propagation.wait 1s -d {quoted}`)},
 		{Name: "lego 4", Text: fill(`HTTPREQ_ENDPOINT={url} lego --email EMAIL --dns httpreq --dns.disable-cp -d {quoted} run`)},
 		{Name: "certbot", Text: fill(`certbot certonly --manual --preferred-challenges dns -d {quoted} --manual-auth-hook ` +
-			`'curl -sS {url}/update -d "{\"subdomain\":\"$CERTBOT_DOMAIN\",\"txt\":\"$CERTBOT_VALIDATION\"}"'`)},
+			`'curl -sS --fail-with-body {url}/update -d "{\"subdomain\":\"$CERTBOT_DOMAIN\",\"txt\":\"$CERTBOT_VALIDATION\"}"'`)},
 		{Name: "acme.sh", Text: fill(`ACMEPROXY_ENDPOINT={url} acme.sh --issue --dns dns_acmeproxy --dnssleep 1 -d {quoted} --server letsencrypt`)},
 	}
 }

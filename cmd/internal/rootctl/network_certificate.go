@@ -66,7 +66,7 @@ func newCertificateOff(e *env) *cobra.Command {
 			c, err := e.rootd().SetCertificates(cmd.Context(), &admin.CertificatesChange{Network: n.ID, DryRun: e.change.dryRun})
 			return e.printCertificateChange(c, err, func() {
 				e.printf("certificates are off; those that devices have stay valid until they expire\n")
-				e.printf("Remove the NS record of the domain from the public DNS.\n")
+				e.printf("If the public DNS delegates %s to your servers, remove that NS record.\n", c.Domain)
 			})
 		}),
 	})
@@ -148,9 +148,10 @@ func newCertificateAllow(e *env) *cobra.Command {
 
 func newCertificateDisallow(e *env) *cobra.Command {
 	return e.withDryRun(&cobra.Command{
-		Use:               "disallow NETWORK DEVICE NAME",
-		Short:             "Take an allowed name from a device",
-		Long:              "disallow ends new challenges. A certificate that the device has stays valid until it expires.",
+		Use:   "disallow NETWORK DEVICE NAME",
+		Short: "Take an allowed name from a device",
+		Long: "disallow ends new challenges. A certificate that the device has stays valid until it expires.\n\n" +
+			"If the device lacks NAME, nothing changes. The command then fails if the device has other allowed names, or another device has NAME.",
 		Example:           "  rootctl network certificate disallow home nas web",
 		ValidArgsFunction: e.completeDevices(),
 		RunE:              e.settingAllowedName(false),
