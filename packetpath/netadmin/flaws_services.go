@@ -34,7 +34,7 @@ func serviceFlaws(set *network.Set, n *network.Entry) (all []flaw) {
 		for _, at := range n.AllResolvers() {
 			add(s, "resolver", at.String(), targetFlawOf(set, n, s, network.UDP, at.String()))
 		}
-		all = append(all, sharingFlaws(n.Network)...)
+		all = append(all, sharingFlaws(set, n.Network)...)
 	}
 	return all
 }
@@ -67,8 +67,8 @@ func targetFlawOf(set *network.Set, n *network.Entry, s *network.Service, protoc
 	return ""
 }
 
-// sharingFlaws finds a domain that is shared with no resolver, and a public one that is not shared.
-func sharingFlaws(n *network.Network) []flaw {
+// sharingFlaws finds a domain that is shared with no resolver, a public one that is not shared, and a device that hides its web site.
+func sharingFlaws(set *network.Set, n *network.Network) []flaw {
 	switch domain := names.Domain(n); {
 	case n.SharedDomain && !names.SharesDomain(n):
 		return []flaw{newFlaw(broken, "dns-shared", "", "the domain %s is shared, but no resolver answers for its other names: "+
@@ -76,6 +76,11 @@ func sharingFlaws(n *network.Network) []flaw {
 	case names.IsRegistered(domain) && !names.SharesDomain(n):
 		return []flaw{newFlaw(minor, "dns-public", domain, "devices no longer find the public names in %s, such as www.%[1]s: "+
 			"give the DNS service a resolver and --shared-domain, or use a domain such as home.%[1]s", domain)}
+	case names.IsRegistered(domain):
+		if d := names.Holder(set, n, "www"); d != nil {
+			return []flaw{newFlaw(minor, "dns-public", "www."+domain, "device %s hides the public name www.%s from the other devices: "+
+				"rename it, unless it serves that name", d.Address, domain)}
+		}
 	}
 	return nil
 }

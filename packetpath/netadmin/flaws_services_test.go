@@ -36,12 +36,16 @@ func TestServiceWarnings(t *testing.T) {
 		"subdomain":          {domain("home.example.com", false), ""},
 		"shared":             {domain("example.com", true, "192.0.2.53"), ""},
 		"shared by a suffix": {domain("example.com", false, "example.com=192.0.2.53"), ""},
+		"device hides www":   {domain("example.com", true, "192.0.2.53"), "hides the public name www.example.com"},
 		"shared with nobody": {domain("example.com", true, "corp.test=192.0.2.53"), "no resolver answers for its other names"},
 	} {
 		svc, _ := newAdminAPI(t)
 		setLevel(t, svc, network.SplitDNSLevel)
 		n := createHome(t, svc, false)
 		nas := admin.DeviceChange{Address: fileLaptop, Name: "nas", Authorized: true, Addresses: []netip.Addr{netip.MustParseAddr("10.1.0.77")}}
+		if name == "device hides www" {
+			nas.Name = "WWW"
+		}
 		nas.Mark(&nas.Name, &nas.Authorized, &nas.Addresses)
 		if _, err := svc.ChangeDevices(t.Context(), &admin.DeviceChanges{Network: n.ID, Devices: []admin.DeviceChange{nas}}); err != nil {
 			t.Fatal(err)
