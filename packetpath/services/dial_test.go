@@ -228,6 +228,20 @@ func TestDialThroughGateways(t *testing.T) {
 	for i, gateway := range machines[:2] {
 		chosen.Store(uint64(gateway.ID.Address))
 		for _, from := range l.members {
+			// A connection that begins while the choice changes is reset, so first wait for the change. No gateway has port 8.
+			l.until("the chosen gateway gets packets", func() bool {
+				refused := gateway.stack.Stats().UDP.UnknownPortErrors
+				before := refused.Value()
+				c, err := from.services.Stacks().DialUDP(l.id, serviceIP, netip.AddrPortFrom(host, 8))
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer c.Close()
+				_ = c.SetDeadline(time.Now().Add(100 * time.Millisecond))
+				_, _ = c.Write([]byte{1})
+				_ = c.Wait() // the counter shows which gateway has refused it
+				return refused.Value() > before
+			})
 			l.until("the chosen gateway gets a connection", func() bool {
 				before := accepted[i].Load()
 				tcp, udp := l.dial(from, host)

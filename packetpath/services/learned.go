@@ -53,11 +53,30 @@ func (n *node) sender(set *network.Set, d *network.Device, behind mac, ip netip.
 	if foreign || noMachine || c.owns(ip) {
 		return false, false
 	}
-	return n.learned.claim(set, d, ip, machine{d.Address, behind, now}), false
+	isSucceeded := func(old machine) bool {
+		return behind == (mac{}) && old.mac == (mac{}) && !slices.ContainsFunc(c.Routes, isSubnet) && c.takesOver(d.Address, old.device, ip)
+	}
+	return n.learned.claim(set, d, ip, machine{d.Address, behind, now}, isSucceeded), false
 }
 
-// claim reports whether a machine may use an IP address. If so, it records the machine. d is its device.
-func (l *learned) claim(set *network.Set, d *network.Device, ip netip.Addr, m machine) bool {
+// takesOver reports whether a gateway to an address replaces another device at once: one of the same route, as after a failover, or one
+// that is no longer a gateway to it. A gateway of another site with the same range keeps the address.
+func (c *conf) takesOver(gateway, old vl1.Address, ip netip.Addr) bool {
+	isAtOtherSite := false
+	for i := range c.GatewayRoutes {
+		if r := &c.GatewayRoutes[i]; r.Target.Bits() > 0 && r.Target.Contains(ip) && r.HasGateway(old) {
+			if r.HasGateway(gateway) {
+				return true
+			}
+			isAtOtherSite = true
+		}
+	}
+	return !isAtOtherSite
+}
+
+// claim reports whether a machine may use an IP address. If so, it records the machine. d is its device. The machine that has the
+// address keeps it, unless isSucceeded is true for it.
+func (l *learned) claim(set *network.Set, d *network.Device, ip netip.Addr, m machine, isSucceeded func(machine) bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	have, known := l.all[ip]
@@ -66,7 +85,8 @@ func (l *learned) claim(set *network.Set, d *network.Device, ip netip.Addr, m ma
 		return true
 	}
 	if known {
-		if other, ok := set.Device(d.Network, have.device); ok && other.Authorized && m.heard-have.heard < forgetAfter {
+		other, ok := set.Device(d.Network, have.device)
+		if ok && other.Authorized && m.heard-have.heard < forgetAfter && !isSucceeded(have) {
 			return false
 		}
 		l.forget(ip)
