@@ -213,10 +213,11 @@ func (v *Invitation) Shell() string {
 	if n := v.usableNames(); n != nil {
 		names = n.shell()
 	}
-	script := strings.NewReplacer("@GATEWAY@", v.gatewayShell(), "@JOB@", v.Job.shell()).Replace(invitationShell)
+	script := invitationShell
 	if v.MovesFrom != 0 {
 		script = moveShell
 	}
+	script = strings.NewReplacer("@GATEWAY@", v.gatewayShell(), "@JOB@", v.Job.shell()).Replace(script)
 	join := strings.NewReplacer("@BOOT@", bootShell, "@SERVER@", serverShell).Replace(joinShell)
 	return v.fill(fillShell(strings.Replace(script, "@JOIN@", join, 1), v.Planet), names)
 }
@@ -226,10 +227,11 @@ func (v *Invitation) PowerShell() string {
 	if len(v.GatewayTo) > 0 {
 		return RefusingPowerShell(OnlyLinux)
 	}
-	script := strings.Replace(invitationPowerShell, "@JOB@\n", v.Job.fill(jobPowerShell), 1)
+	script := invitationPowerShell
 	if v.MovesFrom != 0 {
 		script = movePowerShell
 	}
+	script = strings.Replace(script, "@JOB@\n", v.Job.powerShell(), 1)
 	return v.fill(fillPowerShell(strings.Replace(script, "@JOIN@", joinPowerShell, 1), v.Planet), "")
 }
 

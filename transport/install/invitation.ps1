@@ -42,6 +42,7 @@
   Add-Moon
   Write-Host $answer
 @JOB@
+  Add-Job
   Write-Undo "zerotier-cli leave $network"
   if ($fault) { throw "The device is authorized, but $fault When that is fixed, run the install command again. It does not count as another use." }
 }

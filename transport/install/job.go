@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	_ "embed"
 	"regexp"
 	"strconv"
@@ -34,6 +35,9 @@ func (j *Job) fill(script string) string {
 	return strings.NewReplacer("@JOB_NAME@", j.Name, "@JOB_PORT@", strconv.Itoa(int(j.Port)), "@JOB_PATH@", j.Path, "@JOB_PIN@", j.Pin).
 		Replace(script)
 }
+
+// powerShell returns the function Add-Job.
+func (j *Job) powerShell() string { return cmp.Or(j.fill(jobPowerShell), "  function Add-Job { }\n") }
 
 // shell returns the function keep_job.
 func (j *Job) shell() string {

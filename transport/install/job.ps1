@@ -12,9 +12,16 @@
       $name, $patience = '@JOB_NAME@', 60000
       $zt = Join-Path ([Environment]::GetFolderPath('CommonApplicationData')) 'ZeroTier\One'
       $file, $new, $since, $due = (Join-Path $zt 'planet'), "$PSScriptRoot/planet", "$PSScriptRoot/since", "$PSScriptRoot/due"
-      $port = [IO.File]::ReadAllText((Join-Path $zt 'zerotier-one.port')).Trim()
-      $token = [IO.File]::ReadAllText((Join-Path $zt 'authtoken.secret')).Trim()
-      try { $peers = Invoke-RestMethod "http://127.0.0.1:$port/peer" -Headers @{ 'X-ZT1-Auth' = $token } } catch { return } # it is stopped
+      function Restart-IfDue {
+        if (-not (Test-Path $due)) { return }
+        Restart-Service ZeroTierOneService -Force
+        Remove-Item $due, $since -ErrorAction SilentlyContinue
+      }
+      try {
+        $port = [IO.File]::ReadAllText((Join-Path $zt 'zerotier-one.port')).Trim()
+        $token = [IO.File]::ReadAllText((Join-Path $zt 'authtoken.secret')).Trim()
+        $peers = Invoke-RestMethod "http://127.0.0.1:$port/peer" -Headers @{ 'X-ZT1-Auth' = $token }
+      } catch { return Restart-IfDue } # it is stopped, perhaps by a restart that has failed half way
       $roots = @($peers | Where-Object { $_.address -match '^(@ROOTS@)$' -and $_.role -eq 'PLANET' })
       $now = [DateTimeOffset]::UtcNow.ToUnixTimeMilliseconds()
       $heard = ($roots | ForEach-Object { $_.paths } | ForEach-Object { $_.lastReceive } | Measure-Object -Maximum).Maximum
@@ -48,10 +55,7 @@
           Move-Item -Force $new $file
         }
       }
-      if (Test-Path $due) {
-        Restart-Service ZeroTierOneService -Force
-        Remove-Item $due, $since -ErrorAction SilentlyContinue
-      }
+      Restart-IfDue
     }
     try {
       $script = Join-Path ([IO.Directory]::CreateDirectory($folder).FullName) 'job.ps1'
@@ -65,4 +69,3 @@
       Write-Host 'To go without it, run the install command with this before it: $env:ROOTD_NO_JOB = 1;'
     } catch { Write-Warning "The task that finds the server by its name could not be added: $_" }
   }
-  Add-Job

@@ -275,10 +275,28 @@ func TestPowerShellJob(t *testing.T) {
 	run(time.Minute, installed)
 	run(time.Minute, s.offer(0, 256))
 
+	// A run was killed during the restart, so ZeroTier is stopped.
+	port := w.read(windowsHome + "/zerotier-one.port")
+	w.remove(windowsHome + "/zerotier-one.port")
+	w.write("running", "")
+	w.write("ZeroTier planet/due", "")
+	run(time.Minute, *s.planet.Load())
+	w.write(windowsHome+"/zerotier-one.port", port)
+
 	_, undo, _ := strings.Cut(output, "undoes it all:")
 	w.write("listnetworks", "200 listnetworks <nwid>")
 	w.says(w.command(undo), true, "")
 	if !w.lacks(script) || !w.lacks("task") || w.read(file) != oldPlanet {
 		t.Errorf("the task or the planet stays after %s", undo)
+	}
+}
+
+func TestPowerShellMoveLeavesTheJob(t *testing.T) {
+	w, v := newWindows(t), invitation()
+	v.Links, v.MovesFrom = []install.Link{{URL: w.url + "/i/code"}}, 0x8056c2e21c000001
+	v.Job = &install.Job{Name: "zt.example.com", Port: 443, Path: "/planet", Pin: "x"}
+	output, err := w.line(v.PowerShell(), "ROOTD_YES=1", "ProgramFiles="+w.root).CombinedOutput()
+	if err != nil || w.lacks("task") || !strings.Contains(string(output), "Unregister-ScheduledTask") {
+		t.Errorf("%v\n%s", err, output)
 	}
 }

@@ -3,9 +3,11 @@
   $old = '@OLD_NETWORK@'
   $self = "$($MyInvocation.MyCommand.ScriptBlock)"
 @JOIN@
+@JOB@
   if (-not $stale -and $old -notin $before -and (Get-Network $network).status -eq 'OK') {
     try { $null = Invoke-Server moved } catch { } # the servers also notice it by themselves
     Write-Host "This device is in network $network already."
+    Add-Job
     return
   }
   Confirm-Loss $old
@@ -20,7 +22,7 @@
     [IO.File]::WriteAllText($copy, $self)
     $quoted = [Management.Automation.Language.CodeGeneration]::EscapeSingleQuotedStringContent($copy)
     $run = "`$text = [IO.File]::ReadAllText('$quoted'); [IO.File]::Delete('$quoted'); & ([ScriptBlock]::Create(`$text))"
-    $work = "`$env:ROOTD_YES = 1; & { try { $run; 'Done.' } catch { `"`$_`" } } *>&1 | Out-File -Encoding utf8 '$log'"
+    $work = "`$env:ROOTD_YES = 1; `$env:ROOTD_NO_JOB = $([int]($env:ROOTD_NO_JOB -eq '1')); & { try { $run; 'Done.' } catch { `"`$_`" } } *>&1 | Out-File -Encoding utf8 '$log'"
     $command = 'powershell.exe -NoProfile -NonInteractive -EncodedCommand ' + [Convert]::ToBase64String([Text.Encoding]::Unicode.GetBytes($work))
     Write-Host "Moving to network $network. If this connection breaks, the move goes on: see $log."
     try {
@@ -80,6 +82,7 @@
   Restore-Profile $network
   Add-Moon
   Write-Host "This device has moved to network $network, with the addresses $((Get-Network $network).assignedAddresses)."
+  Add-Job
   $changed = 'allowGlobal', 'allowDefault', 'allowDNS' | Where-Object { $was.$_ } | ForEach-Object { "; zerotier-cli set $old $_=1" }
   Write-Undo "zerotier-cli leave $network; zerotier-cli join $old$(-join $changed)"
   try { $null = Invoke-Server moved } catch { Write-Warning "The servers were not told, and notice it in some minutes: $_" }

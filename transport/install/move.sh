@@ -4,6 +4,7 @@
 
 old='@OLD_NETWORK@'
 @JOIN@
+@JOB@
 is_up() { is_configured "$network" && { [ -z "$old_addresses" ] || [ -n "$(addresses_in "$network")" ]; }; }
 
 # neighbours_at INTERFACE prints the IPv4 addresses with which this device has talked there lately.
@@ -112,6 +113,7 @@ move() {
   [ ! -f /etc/config/zerotier ] || undo_boot="${sudo}sed -i s/$network/$old/g /etc/config/zerotier; "
   echo "This device has moved to network $network, with the addresses $(addresses_in "$network")."
   echo "If a script or a container's command joins $old at each start, change it."
+  keep_job "$@"
   undo_after "$shown_cli leave $network; $shown_cli join $old$(commands_for_old_settings)"
   ask moved || echo "The servers were not told, and notice it in some minutes: $answer" >&2
   [ -n "$stays" ] || fail "$lost_at_reboot"
@@ -131,7 +133,7 @@ detach() {
   : >"$log" || { rm -rf "$saved"; fail "Cannot write $log. Nothing was changed."; }
   echo "Moving to network $network. If this connection breaks, the move goes on: see $log."
   # shellcheck disable=SC2046,SC2154 # setsid may be missing; the first line sets the script
-  printf '%s\n' "$script" | $(command -v setsid) sh -s -- --detached >>"$log" 2>&1 &
+  printf '%s\n' "$script" | $(command -v setsid) sh -s -- --detached "$@" >>"$log" 2>&1 &
   worker=$!
   echo "$worker" >"$saved/pid"
   trap 'kill "$worker"' INT
@@ -152,20 +154,21 @@ main() {
   saved=$home/moving log=$home/move.log
   if [ "$1" = --detached ]; then
     trap 'rm -rf "$saved"' EXIT
-    move
+    move "$@"
     exit 0
   fi
   ask check || fail "$answer Nothing was changed."
   if [ -z "$stale" ] && [ ! -e "$saved" ] && ! is_joined "$old" && is_configured "$network"; then
     ask moved
     echo "This device is in network $network already."
+    keep_job "$@"
     exit 0
   fi
   [ -z "$stale" ] || [ -n "$restart" ] ||
     fail 'This command cannot restart ZeroTier here. Install the planet file first, or ask the operator for an upstream. Nothing was changed.'
-  confirm_loss "$1" "$old"
+  case " $* " in *' --yes '*) confirm_loss --yes "$old" ;; *) confirm_loss '' "$old" ;; esac
   lock
-  detach
+  detach "$@"
 }
 
 main "$@" </dev/null

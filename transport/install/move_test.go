@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rootd/rootd/scripts/testenv"
+	"github.com/rootd/rootd/transport/install"
 )
 
 const oldNetwork = "8056c2e21c000001\n"
@@ -159,4 +160,21 @@ func moveScript() string {
 	v := invitation()
 	v.MovesFrom = 0x8056c2e21c000001
 	return v.Shell()
+}
+
+func TestMoveLeavesTheJob(t *testing.T) {
+	v := invitation()
+	v.MovesFrom, v.Job = 0x8056c2e21c000001, &install.Job{Name: "zt.example.com", Port: 443, Path: "/planet", Pin: "x"}
+	for _, flags := range [][]string{nil, {"--no-job", "--yes"}} {
+		d, _ := movingDevice(t)
+		d.write("bin/crontab", strings.ReplaceAll(crontabStub, "ROOT", d.root))
+		d.write("crontab", ownCronLine)
+		output, err := d.line(v.Shell(), flags...).CombinedOutput()
+		if err != nil || d.lacks(jobFile) != (flags != nil) || strings.Contains(d.read("crontab"), jobFile) != (flags == nil) {
+			t.Fatalf("with the flags %v: %v\n%s%s", flags, err, output, d.read("crontab"))
+		}
+		if d.undo(string(output)); !d.lacks(jobFile) {
+			t.Errorf("the undo leaves the job:\n%s", output)
+		}
+	}
 }
