@@ -22,17 +22,28 @@ func newNetworkExport(e *env) *cobra.Command {
 		Use:   "export NETWORK",
 		Short: "Print a network as a file for apply",
 		Long: "export prints the settings, rules, tests, services, DNS records and devices of a network as TOML. " +
-			"Devices that wait for authorization are left out.",
+			"Devices that wait for authorization are left out. The settings for certificates are a comment, which apply does not set.",
 		Example:           "  rootctl network export home > home.toml",
 		ValidArgsFunction: e.completeNetworks(),
-		RunE: e.lookingUp(admin.WithFile, func(found *admin.FoundNetwork) error {
-			if e.output == "json" {
-				return e.print(found.File, nil, nil)
-			}
-			_, err := io.WriteString(e.stdout, found.File.File) // half a file would prune the other half
-			return err
-		}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return e.lookingUp(admin.WithFile, func(found *admin.FoundNetwork) error { return networkExport(cmd.Context(), e, found) })(cmd, args)
+		},
 	}
+}
+
+func networkExport(ctx context.Context, e *env, found *admin.FoundNetwork) error {
+	comment, err := e.certificatesComment(ctx, found.Network.ID, found.Network.Name)
+	if err != nil {
+		return err
+	}
+	if comment != "" {
+		found.File.File += "\n" + comment
+	}
+	if e.output == "json" {
+		return e.print(found.File, nil, nil)
+	}
+	_, err = io.WriteString(e.stdout, found.File.File) // half a file would prune the other half
+	return err
 }
 
 func newNetworkApply(e *env) *cobra.Command {
@@ -95,6 +106,9 @@ func networkApply(ctx context.Context, e *env, path string, o *admin.NetworkFile
 		}
 		e.printf("%s\n", applySummary(a, o.DryRun))
 	})
+	if err == nil {
+		e.noteCertificates(ctx, o.File, a)
+	}
 	if err == nil && o.DryRun && len(a.Differences) > 0 {
 		return exitCode(exitDiffers)
 	}

@@ -280,8 +280,18 @@ func TestCertificatesAreRefused(t *testing.T) {
 		h.ctl("network certificate allow home nas web")
 		h.nas.says(" 200", h.present("web"))
 		h.checkPublic("web", true)
+		h.members[0].says(`certificate on home --name-server(?s).*certificate allow home \w{10} 'web.home.example.com'`,
+			h.rootctl()+" network export home | tee /run/home.toml")
+		apply := "network apply /run/home.toml --prune 2>&1"
+		if printed := h.ctl(apply); strings.Contains(printed, "certificates") {
+			h.Errorf("apply finds a difference in its own export:\n%s", printed)
+		}
+		h.members[0].says("still allowed: web.home(?s).*exit 1", h.rootctl()+" network certificate disallow home nas wbe 2>&1; echo exit $?")
+		h.checkPublic("web", true)
+		h.ctl("network certificate disallow home nas web")
 		h.ctl("network certificate disallow home nas web")
 		h.checkPublic("web", false)
+		h.members[0].says("differ from the comment", h.rootctl()+" "+apply)
 		h.authority.says(`0 issuewild ";"`, "dig +short "+nasName+" CAA")
 
 		h.nas.says(" 200", h.present("nas"))

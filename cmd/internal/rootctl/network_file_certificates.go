@@ -1,0 +1,57 @@
+package rootctl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/rootd/rootd/transport/admin"
+	"github.com/rootd/rootd/transport/vl2"
+)
+
+// A network file has no keys for certificates: they delegate a public domain, which needs more rights than a network does. So export writes
+// their commands as a comment, and apply reports when the network does not match it.
+
+const certificatesHeading = "# Certificates are on. apply neither sets nor removes that; these commands do:\n"
+
+// certificatesComment returns the comment for the certificates of a network, or "" if they are off.
+func (e *env) certificatesComment(ctx context.Context, id vl2.NetworkID, name string) (string, error) {
+	c, err := e.rootd().Certificates(ctx, &admin.CertificatesQuery{Network: id})
+	if errors.Is(err, admin.ErrNotFound) || (err == nil && !c.On) { // an older rootd lacks the route, and a dry run may lack the network
+		return "", nil
+	} else if err != nil {
+		return "", fmt.Errorf("read the certificates of the network: %w", err)
+	}
+	var b strings.Builder
+	network := nameOf(&admin.Network{ID: id, Name: name})
+	fmt.Fprintf(&b, "%s#   rootctl network certificate on %s --name-server %s\n", certificatesHeading, network, c.NameServer)
+	for _, g := range c.Allowed {
+		fmt.Fprintf(&b, "#   rootctl network certificate allow %s %s '%s'\n", network, g.Device, g.Name)
+	}
+	return b.String(), nil
+}
+
+// noteCertificates reports a file whose comment has other certificates than the network.
+func (e *env) noteCertificates(ctx context.Context, file []byte, a *admin.AppliedNetwork) {
+	file = bytes.ReplaceAll(file, []byte("\r\n"), []byte("\n"))
+	_, rest, hasComment := bytes.Cut(file, []byte(certificatesHeading))
+	if !hasComment {
+		return
+	}
+	written := certificatesHeading
+	for line := range strings.Lines(string(rest)) {
+		if !strings.HasPrefix(line, "#   rootctl ") {
+			break
+		}
+		written += line
+	}
+	switch present, err := e.certificatesComment(ctx, a.ID, a.Name); {
+	case err != nil:
+		e.note("note: apply does not set certificates, and cannot compare them with the comment in the file: %v", err)
+	case present != written:
+		e.note("note: the certificates of the network differ from the comment in the file, and apply does not set them: " +
+			"use rootctl network certificate")
+	}
+}
