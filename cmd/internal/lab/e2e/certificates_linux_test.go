@@ -286,7 +286,7 @@ func TestCertificatesAreRefused(t *testing.T) {
 		if printed := h.ctl(apply); strings.Contains(printed, "certificates") {
 			h.Errorf("apply finds a difference in its own export:\n%s", printed)
 		}
-		h.members[0].says("still allowed: web.home(?s).*exit 1", h.rootctl()+" network certificate disallow home nas wbe 2>&1; echo exit $?")
+		h.members[0].says("still allowed: web.home(?s).*exit 1", h.rootctl()+" network certificate disallow home nas wbe 2>&1 || echo exit $?")
 		h.checkPublic("web", true)
 		h.ctl("network certificate disallow home nas web")
 		h.ctl("network certificate disallow home nas web")
