@@ -173,7 +173,8 @@ func TestMoveLeavesTheJob(t *testing.T) {
 		if err != nil || d.lacks(jobFile) != (flags != nil) || strings.Contains(d.read("crontab"), jobFile) != (flags == nil) {
 			t.Fatalf("with the flags %v: %v\n%s%s", flags, err, output, d.read("crontab"))
 		}
-		if d.undo(string(output)); !d.lacks(jobFile) {
+		d.undo(string(output))
+		if !d.lacks(jobFile) {
 			t.Errorf("the undo leaves the job:\n%s", output)
 		}
 	}

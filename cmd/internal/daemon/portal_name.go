@@ -175,7 +175,7 @@ func (m *member) hearsInternet() bool {
 }
 
 // publishNamed gives the endpoints the addresses of a new record. old is an endpoint with the address of the present record.
-func (o *ownAddresses) publishNamed(ctx context.Context, old netip.AddrPort, named datadir.NamedAddress, message string) {
+func (o *ownAddresses) publishNamed(ctx context.Context, old netip.AddrPort, named datadir.NamedAddress, reason string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := o.m.cluster
@@ -198,7 +198,7 @@ func (o *ownAddresses) publishNamed(ctx context.Context, old netip.AddrPort, nam
 		o.record.Endpoints = next
 	}
 	o.unsaved = o.m.dir.SaveAddresses(o.record) != nil // the status reports a disk that takes nothing
-	o.m.log.Warn(message, "address", o.answer.address)
+	o.m.log.Warn("the endpoints follow a name", "reason", reason, "address", o.answer.address)
 }
 
 // examine tests an endpoint, and the same port at a new address.

@@ -40,17 +40,18 @@ func (e *env) noteCertificates(ctx context.Context, file []byte, a *admin.Applie
 	if !hasComment {
 		return
 	}
-	written := certificatesHeading
+	var written strings.Builder
+	written.WriteString(certificatesHeading)
 	for line := range strings.Lines(string(rest)) {
 		if !strings.HasPrefix(line, "#   rootctl ") {
 			break
 		}
-		written += line
+		written.WriteString(line)
 	}
 	switch present, err := e.certificatesComment(ctx, a.ID, a.Name); {
 	case err != nil:
 		e.note("note: apply does not set certificates, and cannot compare them with the comment in the file: %v", err)
-	case present != written:
+	case present != written.String():
 		e.note("note: the certificates of the network differ from the comment in the file, and apply does not set them: " +
 			"use rootctl network certificate")
 	}
