@@ -88,7 +88,8 @@ type site struct {
 
 // newSite copies the template. Only root can reach the copy, as with a volume of a container.
 func (l *linkLab) newSite() *site {
-	top, err := os.MkdirTemp("", "links") //nolint:usetesting // the path of a socket is short
+	// The path of a socket must be short. Jobs of the system walk through /tmp, and inotify does not say who has read a folder.
+	top, err := os.MkdirTemp("/dev/shm", "links") //nolint:usetesting // see above
 	l.check(err)
 	s := &site{linkLab: l, top: top, data: top + "/data", outside: top + "/outside"}
 	l.check(exec.CommandContext(l.Ctx, "cp", "-a", l.template, s.data).Run(), os.Mkdir(s.outside, 0o700))

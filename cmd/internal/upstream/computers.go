@@ -81,6 +81,9 @@ func (n *Node) FromPhone(w packetpath.Wire, phone vl1.Address, datagram []byte, 
 	if !d.pairs.Allows(w, computer) {
 		return n.unjoined()
 	}
+	if isProven && at != d.main && d.Home == n.self { // it would expire, and become the main path with its next test
+		at.heard = w.Now()
+	}
 	isHead := !vl1.IsFragment(datagram)
 	if !isProven && isHead && d.Home == n.self && vl1.Packet(datagram).Suite() != vl1.SuitePoly1305 {
 		n.testNewPath(w, d, from)
@@ -213,8 +216,12 @@ func (l *loop) answerLate(d *device, h crossplanet.Hello) {
 	if c == nil || d.orbits {
 		return
 	}
-	ok := l.w.OKHello(&vl1.Hello{Protocol: packetpath.ProtocolVersion, Clock: h.Clock - repelBy}, d.main.Origin)
-	l.sendDirect(l.w, d, c, d.main, vl1.AppendOKHello(l.w.Packet(c.own, d.id.Address, vl1.VerbOK), h.ID, &ok))
+	for _, at := range d.paths { // each of its sockets has a latency of its own
+		if at.confirmed {
+			ok := l.w.OKHello(&vl1.Hello{Protocol: packetpath.ProtocolVersion, Clock: h.Clock - repelBy}, at.Origin)
+			l.sendDirect(l.w, d, c, at, vl1.AppendOKHello(l.w.Packet(c.own, d.id.Address, vl1.VerbOK), h.ID, &ok))
+		}
+	}
 }
 
 // tellPairs sends the news of a device's pairs, or all of them.

@@ -258,7 +258,7 @@ func (n *Node) hello(w packetpath.Wire, d *device, c *contact, a arrival) bool {
 	if at != nil && h.SentTo.IsValid() {
 		at.sentTo = h.SentTo
 	}
-	if at != nil && at == d.main {
+	if d.Home == n.self && !a.via.IsValid() {
 		d.pairs.NoteHello(crossplanet.Hello{ID: a.packet.ID(), Clock: h.Clock}, w.Now())
 		n.wakeForPairs(d)
 	}

@@ -231,10 +231,15 @@ func (l *whyLab) restart(c *whyClient) {
 
 func (l *whyLab) createNetwork() {
 	l.Helper()
+	l.createIPv4Network()
+	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
+}
+
+func (l *whyLab) createIPv4Network() {
+	l.Helper()
 	var created admin.Network
 	l.must(json.Unmarshal([]byte(l.ctl("network", "create", "home", "--subnet", "10.99.0.0/24", "-o", "json")), &created))
 	l.network = created.ID.String()
-	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
 }
 
 // admit starts a client, and lets it in. It listens on TCP port 9100.
