@@ -65,7 +65,7 @@ func (ps *Pairs) Summary(now int64) *admin.UpstreamPairs {
 		switch {
 		case p.isJoined:
 			summary.Joined = append(summary.Joined, p.computer)
-		case p.hello != nil:
+		case p.hello != nil || p.calls == 0:
 			summary.Waiting = append(summary.Waiting, p.computer)
 		default:
 			summary.Called = append(summary.Called, p.computer)

@@ -68,6 +68,7 @@ type device struct {
 	testedAt int64                // see [Node.testNewPath]
 
 	unconfirmed []vl1.Packet // pushes on the main path since its last answer, not sealed
+	pushedAt    int64        // the first of them
 	housekeeping
 }
 

@@ -186,7 +186,11 @@ func (l *loop) keepMainPath(d *device) int64 {
 		return never
 	}
 	if len(at.echoIDs) == 0 {
-		if due := min(at.heard+keepWarmAfter, max(c.heard+refreshAfter, at.echoed+keepWarmAfter)); l.now < due {
+		due := min(at.heard+keepWarmAfter, max(c.heard+refreshAfter, at.echoed+keepWarmAfter))
+		if len(d.unconfirmed) > 0 {
+			due = d.pushedAt + checkAfter
+		}
+		if l.now < due {
 			return due
 		}
 	} else {

@@ -16,6 +16,7 @@ const (
 	reachedFor     = 180_000 // silence after which a device counts as offline
 	checkedFor     = 300     // after the answer to an ECHO, in which a push needs no new one; clients answer six a second
 	maxUnconfirmed = 16
+	checkAfter     = 200 // a push, because the controller may send an ECHO of its own with it
 
 	// credentialsEvery is the pause between two NETWORK_CREDENTIALS. A client takes one a second from each sender.
 	credentialsEvery = 1100
@@ -97,13 +98,13 @@ func (n *Node) Push(w packetpath.Wire, p vl1.Packet) bool {
 	if at == nil || d.Home != n.self || w.Now()-at.answered < checkedFor {
 		return n.send(w, d, c, p, packetpath.Origin{})
 	}
+	if len(d.unconfirmed) == 0 {
+		d.pushedAt = w.Now()
+	}
 	if len(d.unconfirmed) < maxUnconfirmed {
 		d.unconfirmed = append(d.unconfirmed, slices.Clone(p))
 	}
 	n.sendDirect(w, d, c, at, p)
-	if len(at.echoIDs) == 0 {
-		n.challenge(w, d, c, at)
-	}
 	n.wake(d)
 	return true
 }

@@ -594,3 +594,17 @@ func TestForeignRootInOwnPlanet(t *testing.T) {
 		})
 	})
 }
+
+// TestUpstreamConfirmsABlock: a client answers only one of two ECHOs that follow each other, and one of them is the receipt.
+func TestUpstreamConfirmsABlock(t *testing.T) {
+	withBothRoots(t, []int{amsterdam, newYork}, func(g *guest) {
+		g.arrive(false)
+		g.stock(paris).join(g.id)
+		leaver := g.stock(paris).join(g.id)
+		time.Sleep(time.Minute)
+		g.authorize(leaver, g.id, false)
+		if e := g.awaitEnforcement(g.hosts[0]); e.HasGaps() {
+			g.Errorf("the block is not confirmed: %+v", e)
+		}
+	})
+}
