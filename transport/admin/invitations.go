@@ -93,6 +93,23 @@ type NewInvitation struct {
 	Link       string   `json:"link"`
 	LinkIPv6   string   `json:"link_ipv6,omitempty"` // for a phone that has only IPv6, if Link has an IPv4 address
 	Notes      []string `json:"notes,omitempty"`     // for the operator
+	// IPhone is missing for a gateway, and at an older server.
+	IPhone *IPhoneSupport `json:"iphone,omitempty"`
+}
+
+// IPhoneSupport is whether an iPhone or an iPad can use an invitation. Its app takes no planet file, so it needs the upstream.
+type IPhoneSupport struct {
+	Works   bool   `json:"works"`             // the roots of an upstream answer
+	Text    string `json:"text"`              // for the operator
+	Command string `json:"command,omitempty"` // the step that is missing; the invitation works after it
+}
+
+// String returns the text with its command.
+func (s *IPhoneSupport) String() string {
+	if s.Command == "" {
+		return s.Text
+	}
+	return s.Text + ": " + s.Command
 }
 
 // InvitationName names an invitation.

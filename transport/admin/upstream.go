@@ -43,6 +43,17 @@ type Upstream struct {
 	Direct   int      `json:"direct"`            // devices with a direct path to a member
 	Relayed  int      `json:"relayed"`           // devices that only a foreign root reaches
 	Problems []string `json:"problems,omitzero"` // one sentence each
+
+	// Offers are the planets that invited computers had before. The status of a member omits them.
+	Offers []PlanetOffer `json:"offers,omitzero"`
+}
+
+// PlanetOffer is a planet that could become the upstream. Unless ZeroTier has signed it, anybody with an invitation may have made it.
+type PlanetOffer struct {
+	PlanetSummary
+	Raw         []byte `json:"raw"`          // for [UpstreamChange.Planet]; base64 in JSON
+	Source      string `json:"source"`       // where it comes from, in words
+	IsZeroTiers bool   `json:"is_zerotiers"` // it is signed with the key of the planet that is built into the clients
 }
 
 // Serves reports whether a foreign root knows all identities of the cluster, so that the devices of the foreign planet can join.

@@ -158,6 +158,10 @@ type Invitation struct {
 // script as one argument, which Linux limits to 128 KiB.
 const maxAddresses = vl1.MaxRoots*vl1.MaxEndpoints + 1
 
+// MaxFormerPlanet is the size of the largest planet file that a script reports after it has replaced it. ZeroTier's has 570 bytes. In
+// hexadecimal, it must leave room in the form of a server of feature level 7, which takes 4 KiB.
+const MaxFormerPlanet = 1024
+
 // usableNames returns nil if the network has no names, or if its domain is not a DNS name.
 func (v *Invitation) usableNames() *Names {
 	if v.Names == nil || v.Names.check() != nil {
@@ -193,6 +197,7 @@ func (v *Invitation) fill(script, names string) string {
 		"@NETWORK@", v.Network.String(), "@CONTROLLERS@", anyOf(v.Controllers), "@LINKS@", strings.Join(links, "\n"),
 		"@HAS_NAMES@", strconv.FormatBool(v.Names != nil), "@NAMES@", names, "@FOREIGN_ROOTS@", anyOf(v.ForeignRoots),
 		"@WGET_LINKS@", strings.Join(wgetLinks, "\n"), "@OLD_NETWORK@", v.MovesFrom.String(),
+		"@MAX_FORMER@", strconv.Itoa(MaxFormerPlanet),
 	).Replace(script)
 }
 

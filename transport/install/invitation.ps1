@@ -1,11 +1,18 @@
 & {
   # Lets this device into a ZeroTier network by an invitation, and prints how to undo it.
 @JOIN@
+  # Get-FormerPlanet returns a field with the planet that this device had before. The operator can make it the upstream, which iPhones need.
+  function Get-FormerPlanet {
+    try { $bytes = [IO.File]::ReadAllBytes($backup) } catch { return '' } # the planet was not replaced
+    if ($bytes.Length -eq 0 -or $bytes.Length -gt @MAX_FORMER@) { return '' }
+    '&planet=' + [BitConverter]::ToString($bytes).Replace('-', '')
+  }
+
   Confirm-Loss
   try {
     Connect-Root
     Join-Network
-    $answer = Invoke-Server redeem
+    $answer = Invoke-Server redeem (Get-FormerPlanet)
     $done.all = $true
   } catch {
     throw "$_ This device is as it was."

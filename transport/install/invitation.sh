@@ -67,6 +67,12 @@ turn_on_linux_names() {
   esac
 }
 
+# former_planet prints the planet that this device had before, in hexadecimal. The operator can make it the upstream, which iPhones need.
+former_planet() {
+  [ -s "$backup" ] && [ "$(wc -c <"$backup")" -le @MAX_FORMER@ ] || return 0
+  { od -An -v -tx1 "$backup" || hexdump -v -e '1/1 "%02x"' "$backup"; } 2>/dev/null | tr -cd '0-9a-f' # OpenWrt has no od
+}
+
 main() {
   identify
   is_gateway=''
@@ -82,6 +88,7 @@ and run the install command again. The invitation is not used yet."
   reach_root
   join_network
   become_gateway # first, because devices use it as soon as it is let in
+  former=$(former_planet)
   ask redeem || give_up "$answer"
   trap - INT TERM
   keep_gateway

@@ -1,6 +1,7 @@
 package install_test
 
 import (
+	"encoding/hex"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -29,6 +30,7 @@ esac
 // The first member is dead. The second answers with the file that has the name of the action.
 const curlStub = `#!/bin/sh
 for url; do :; done
+echo "$@" >>ROOT/posted
 case $url in
 https://dead/*) printf 'curl: (7) refused\n000'; exit 7 ;;
 *) cat "ROOT/answer-${url##*/}" ;;
@@ -105,6 +107,28 @@ func TestInvitationKeepsThePlanetOfTheUpstream(t *testing.T) {
 	output, err := d.redeem()
 	if d.has(oldPlanet, other+invitedTo); err != nil || !strings.Contains(output, "Welcome.") || strings.Contains(output, "planet") {
 		t.Errorf("%v\n%s", err, output)
+	}
+}
+
+func TestInvitationReportsTheFormerPlanet(t *testing.T) {
+	const file, repeated = "var/lib/zerotier-one/planet", "0000000000000000000000000000000000000000000000000000\n\xff"
+	for name, c := range map[string]struct {
+		files map[string]string
+		want  string
+	}{
+		"a binary file":     {map[string]string{file: repeated}, repeated},
+		"one that is large": {map[string]string{file: strings.Repeat("x", install.MaxFormerPlanet+1)}, ""},
+		"one that stays":    {map[string]string{"guest": ""}, ""},
+	} {
+		d := invitedDevice(t, c.files)
+		for range 2 { // a computer that has joined earlier still has it
+			d.write("posted", "")
+			output, err := d.redeem()
+			_, got, _ := strings.Cut(regexp.MustCompile(`&planet=\S*`).FindString(d.read("posted")), "=")
+			if err != nil || got != hex.EncodeToString([]byte(c.want)) {
+				t.Errorf("%s is reported as %q: %v\n%s", name, got, err, output)
+			}
+		}
 	}
 }
 

@@ -24,14 +24,14 @@
   }
 
   # Invoke-Server returns the answer of the first member that has one, and throws a refusal.
-  function Invoke-Server($action) {
+  function Invoke-Server($action, $fields = '') {
     $ErrorActionPreference = 'Continue' # otherwise Windows PowerShell stops at what curl prints
     $end = (Get-Date).AddSeconds(60)
     foreach ($round in 1..5) {
       if ((Get-Date) -gt $end) { break }
       foreach ($link in $links) {
         $options = "$link/$action" -split ' '
-        $lines = @(curl.exe -gsS --stderr - --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "device=$address" --data-urlencode "host=$([Net.Dns]::GetHostName())" @options)
+        $lines = @(curl.exe -gsS --stderr - --connect-timeout 4 -m 40 -w '\n%{http_code}' -d "device=$address$fields" --data-urlencode "host=$([Net.Dns]::GetHostName())" @options)
         $answer = ($lines | Select-Object -SkipLast 1 | Out-String).Trim()
         if ($lines[-1] -eq '200') { return $answer }
         if ($lines[-1] -in '403', '404', '409', '410') { throw $answer }

@@ -24,7 +24,7 @@ post_by_wget() {
 
 # ask ACTION posts to the first member that can answer, and sets $answer. It fails if the answer is a refusal, or if none comes.
 ask() {
-  form="device=$address${subnets:+&subnets=$subnets}"
+  form="device=$address${subnets:+&subnets=$subnets}${former:+&planet=$former}"
   post=post_by_curl servers=$links
   command -v curl >/dev/null || post=post_by_wget servers=$wget_links
   last_round=$(($(date +%s) + 60)) # one round over a large cluster can take minutes
@@ -64,7 +64,7 @@ has_address() {
 identify() {
   begin
   set -f # an IPv6 address has brackets
-  joined='' replaced='' guest='' stale='' subnets='' undo_job=''
+  joined='' replaced='' guest='' stale='' subnets='' former='' undo_job=''
   if [ -n "$pid" ]; then await 20 has_address; else has_address; fi # a container may just have started it
   if [ -z "$address" ]; then
     rootd_is_here || fail "ZeroTier does not run: start it${restart:+ with $restart}. Nothing was changed."

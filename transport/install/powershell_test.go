@@ -1,6 +1,7 @@
 package install_test
 
 import (
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -29,6 +30,7 @@ type windows struct {
 	mu        sync.Mutex                // guards what follows
 	networks  map[string]map[string]any // the settings of each
 	reports   []string
+	former    string        // the planet that the script has reported
 	refuses   string        // the action at which the member does that
 	silent    bool          // the root does not answer
 	guest     bool          // it has the planet of the upstream
@@ -115,6 +117,9 @@ func (w *windows) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 	case strings.HasPrefix(r.URL.Path, "/i/"):
 		if host, _ := os.Hostname(); !strings.HasPrefix(host, r.PostFormValue("host")) || r.PostFormValue("device") != "1234567890" {
 			w.t.Errorf("the form is %v", r.PostForm)
+		}
+		if last == "redeem" {
+			w.former = r.PostFormValue("planet")
 		}
 		if w.reports = append(w.reports, last); last == w.refuses {
 			out.WriteHeader(http.StatusGone)
@@ -221,6 +226,11 @@ func TestPowerShellInvitation(t *testing.T) {
 	w.is(false, "check", oldID)
 	w.says(w.line(w.script(false), "ROOTD_YES=1"), true, "Answer to redeem.")
 	w.is(true, "check check redeem", oldID, newID)
+	w.mu.Lock()
+	if !strings.EqualFold(w.former, hex.EncodeToString([]byte(oldPlanet))) {
+		t.Errorf("the former planet is reported as %q", w.former)
+	}
+	w.mu.Unlock()
 	if got := w.read("suffix"); got != "home.zt" {
 		t.Errorf("the suffix for short names: %s", got)
 	}

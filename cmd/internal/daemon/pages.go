@@ -30,7 +30,7 @@ func (m *member) newPortal() *portal.Portal {
 		}
 		return m.upstream.RelayMoon()
 	}
-	o.SeenAt = m.upstream.PublicAddress
+	o.SeenAt, o.NoteFormerPlanet = m.upstream.PublicAddress, m.upstream.NoteFormerPlanet
 	o.Proxied, o.BehindNAT = m.cfg.Pages.Proxy.IsValid(), m.isBehindNAT
 	if m.addresses != nil {
 		o.IsGone = m.addresses.isGone

@@ -1,6 +1,7 @@
 package portal
 
 import (
+	"context"
 	"crypto"
 	"crypto/tls"
 	"log/slog"
@@ -36,6 +37,8 @@ type Options struct {
 	IsGone func(netip.Addr) bool
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
+	// NoteFormerPlanet takes the planet that an install command has replaced. It may be nil.
+	NoteFormerPlanet func(ctx context.Context, f *records.FormerPlanet, isNewUse bool) error
 	// RelayMoon returns the moon that those devices should orbit, or nil.
 	RelayMoon func() *vl1.World
 	// Certificate is the operator's own for the name of the pages. It may be nil.

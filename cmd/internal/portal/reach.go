@@ -116,6 +116,9 @@ func (p *Portal) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin
 	}
 	p.check(ctx, maxAge)
 	made, err := p.Admission.Invite(ctx, q)
+	if err == nil && len(made.GatewayTo) == 0 {
+		made.IPhone = p.iPhones()
+	}
 	if err != nil || q.DryRun {
 		return made, err
 	}

@@ -95,6 +95,9 @@ func (p *Portal) checkForScript(w http.ResponseWriter, r *http.Request) {
 func (p *Portal) redeemForScript(w http.ResponseWriter, r *http.Request) {
 	host, _, _ := strings.Cut(r.PostFormValue("host"), ".")
 	text, err := p.redeem(r, host, askingWithin)
+	if err == nil {
+		p.noteFormerPlanet(r)
+	}
 	p.answerScript(w, text, err)
 }
 

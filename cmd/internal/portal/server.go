@@ -27,7 +27,7 @@ const (
 
 	maxConns  = 4096 // several times what one address may have
 	maxHeader = 16 << 10
-	maxForm   = 4 << 10
+	maxForm   = 8 << 10
 
 	contentPolicy = "default-src 'none'; style-src 'self'; base-uri 'none'; frame-ancestors 'none'"
 )

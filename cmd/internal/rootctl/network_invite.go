@@ -124,6 +124,9 @@ func (e *env) printInvitation(n *admin.Network, v *admin.NewInvitation) {
 		for _, note := range v.Notes {
 			e.note("note: %s", note)
 		}
+		if v.IPhone != nil {
+			e.note("note: %s", v.IPhone)
+		}
 	}()
 	terms := fmt.Sprintf("%s into %s, if it is used before %s", plural(v.Uses, "device", "devices"), nameOf(n), stamp(v.Expires))
 	if len(v.GatewayTo) > 0 {

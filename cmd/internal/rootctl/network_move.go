@@ -77,6 +77,9 @@ func (e *env) printMove(v *admin.NewInvitation) {
 	for _, note := range v.Notes {
 		e.note("note: %s", note)
 	}
+	if v.IPhone != nil {
+		e.note("note: %s", v.IPhone)
+	}
 }
 
 // noteOwnPlanet warns before the first device loses the roots that it has.

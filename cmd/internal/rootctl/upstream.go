@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -29,20 +30,28 @@ const upstreamWait = time.Minute
 
 func newUpstreamSet(e *env) *cobra.Command {
 	var q admin.UpstreamChange
-	forward, limit := false, upstreamWait
+	forward, limit, fingerprint := false, upstreamWait, ""
 	c := &cobra.Command{
-		Use:   "set FILE|DIR|-",
-		Short: "Use the roots of a device's planet as upstream",
-		Long: "set takes the file planet of an unmodified client, or its home directory, and waits until a root of that planet answers. " +
-			"The file is taken on trust: compare its roots with those that zerotier-cli peers lists as PLANET. Later versions come from the roots, " +
-			"and are checked against it.",
-		Example: "  rootctl upstream set /var/lib/zerotier-one --dry-run\n  ssh laptop cat /var/lib/zerotier-one/planet | rootctl upstream set -",
+		Use:   "set [FILE|DIR|-]",
+		Short: "Use ZeroTier's roots as upstream, which iPhones need",
+		Long: "set makes the cluster a guest on the planet of an unmodified client, and waits until a root of that planet answers. " +
+			"Later versions come from the roots, and are checked against it.\n\n" +
+			"Without an argument, it takes the planet that an invited computer had before, or that of a ZeroTier on this machine. " +
+			"It shows where that comes from, and asks unless ZeroTier has signed it. An upstream that is set already stays.\n\n" +
+			"FILE is the file planet of a client, and DIR its home directory. " +
+			"These are taken on trust: compare the roots with those that zerotier-cli peers lists as PLANET.",
+		Example: "  rootctl upstream set --dry-run\n  rootctl upstream set\n" +
+			"  ssh laptop cat /var/lib/zerotier-one/planet | rootctl upstream set -",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			name := args[0]
-			if info, err := safefs.Stat(name); err == nil && info.IsDir() {
-				name = filepath.Join(name, datadir.FilePlanet)
+			switch {
+			case len(args) == 0:
+				q.Planet, err = e.findPlanet(cmd.Context(), strings.ToLower(fingerprint), q.DryRun)
+			case fingerprint != "":
+				err = usageError("--fingerprint chooses among the planets at hand, so it takes no file")
+			default:
+				q.Planet, err = e.planetOfClient(cmd.Context(), args[0])
 			}
-			if _, q.Planet, err = e.world(cmd.Context(), name); err != nil {
+			if err != nil {
 				return err
 			}
 			if cmd.Flags().Changed("forward") {
@@ -53,15 +62,25 @@ func newUpstreamSet(e *env) *cobra.Command {
 				if e.printUpstream(u); q.DryRun {
 					e.note("nothing was changed")
 				} else {
-					e.note("next, on a device with that planet: zerotier-cli join NETWORK")
+					e.note("next, open an invitation on the phone; or on a device with that planet: zerotier-cli join NETWORK")
 				}
 			})
 		},
 	}
 	c.Flags().BoolVar(&forward, "forward", false, "also pass the packets of devices for unknown destinations to these roots")
-	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "only check the file, and show its roots")
+	c.Flags().StringVar(&fingerprint, "fingerprint", "", "take the planet at hand that has this fingerprint, without a question")
+	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "only check the planet, and show its roots")
 	durationVar(c.Flags(), &limit, "wait", limit, "longest wait for an answer of a root; 0: do not wait")
 	return c
+}
+
+// planetOfClient reads a planet file, or the one in a home directory.
+func (e *env) planetOfClient(ctx context.Context, name string) ([]byte, error) {
+	if info, err := safefs.Stat(name); err == nil && info.IsDir() {
+		name = filepath.Join(name, datadir.FilePlanet)
+	}
+	_, raw, err := e.world(ctx, name)
+	return raw, err
 }
 
 // setUpstream changes the upstream, and waits until devices can join through it.

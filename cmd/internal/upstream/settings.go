@@ -75,7 +75,7 @@ func applyChange(s *settings, q *admin.UpstreamChange, state *fsm.State, now tim
 		}
 	}
 	if s.Planet == nil {
-		const hint = "rootctl upstream set FILE takes the file planet of an unmodified client"
+		const hint = "rootctl upstream set takes that of an unmodified client"
 		return admin.Refuse(setUpstream, "there is no foreign planet yet", hint)
 	}
 	if q.Forward != nil {

@@ -41,7 +41,9 @@ func (n *Node) Counters() Counters { return count.Load(&n.counters) }
 
 // Upstream implements [admin.Upstreams].
 func (n *Node) Upstream(context.Context) (*admin.Upstream, error) {
-	return n.describe(n.settings()), nil
+	u := n.describe(n.settings())
+	u.Offers = offersIn(n.records.State())
+	return u, nil
 }
 
 // Status is like [Node.Upstream], but returns nil if there is no foreign root.
