@@ -76,6 +76,7 @@ const (
 	NetworkWatches
 	NetworkSuffixResolvers
 	NetworkSharedDomain
+	NetworkSystemResolvers
 )
 
 // Fields of a device that operators set.
@@ -235,6 +236,10 @@ var networkFields = []field[Network]{
 	{
 		NetworkSharedDomain, SplitDNSLevel, func(w *wire, n *Network) { w.on(&n.SharedDomain) },
 		shownAs("shared domain", func(n *Network) string { return yesNo(n.SharedDomain) }),
+	},
+	{
+		NetworkSystemResolvers, SplitDNSLevel, func(w *wire, n *Network) { w.on(&n.SystemResolvers) },
+		shownAs("resolvers of the servers", func(n *Network) string { return yesNo(n.SystemResolvers) }),
 	},
 }
 

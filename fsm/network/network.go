@@ -75,6 +75,7 @@ type Network struct {
 	Resolvers                             []string         // upstream DNS servers (IP address and port) for all other names; may be empty
 	SuffixResolvers                       []SuffixResolver // they go before Resolvers
 	SharedDomain                          bool             // resolvers answer for the names in the network's domain that it does not have
+	SystemResolvers                       bool             // without Resolvers, each member asks those of its own system
 	Relays                                []vl1.Address    // nodes that clients from 1.16 on stay in contact with
 	TraceTarget                           vl1.Address
 	TraceLevel                            uint32

@@ -55,7 +55,11 @@ func (z *zone) forward(ctx context.Context, q, r *dns.Msg, name string, from net
 	l := inquiry{query: m, origin: origin{from, q.Id}, tcp: tcp, timeout: n.timeout}
 	l.upstream = ix.upstreamOf(canonical(name))
 	if l.upstream != nil {
-		l.resolvers = z.withoutLoops(l.upstream.resolvers, q, asked, from, isShared)
+		l.resolvers, l.dialer = l.upstream.resolvers, n.resolvers
+		if l.upstream.isSystem { // their addresses are those of the server's surroundings, even if the network has the same ones
+			l.resolvers, l.dialer = z.systemResolversFor(q, asked, from), directResolvers{}
+		}
+		l.resolvers = z.withoutLoops(l.resolvers, q, asked, from, isShared)
 	}
 	switch {
 	case isPortal:
@@ -117,7 +121,8 @@ type inquiry struct {
 	origin    origin
 	upstream  *upstream
 	resolvers []netip.AddrPort // those of upstream that may be asked
-	tcp       bool             // the device takes an answer of any size
+	dialer    inside.Resolvers
+	tcp       bool // the device takes an answer of any size
 	timeout   time.Duration
 }
 
@@ -132,7 +137,11 @@ func (z *zone) lookUp(ctx context.Context, l *inquiry) *dns.Msg {
 		if _, isPending := z.pending.LoadOrStore(asked, l.origin); !isPending {
 			defer z.pending.Delete(asked)
 		}
-		return z.ask(ctx, l), nil
+		r := z.ask(ctx, l)
+		if l.upstream.isSystem {
+			z.names.system.noteLookup(r != nil && r.Rcode != dns.RcodeRefused)
+		}
+		return r, nil
 	})
 	return v.(*dns.Msg)
 }
@@ -163,9 +172,9 @@ func (z *zone) ask(ctx context.Context, l *inquiry) (other *dns.Msg) {
 			}
 			i := (first + started) % len(all)
 			go func() {
-				r, err := z.exchange(ctx, all[i], l.query.Copy(), l.tcp)
+				r, err := z.exchange(ctx, l, all[i])
 				if err != nil { // the other attempts may succeed
-					z.names.resolvers.SuspectResolver(z.id, all[i])
+					l.dialer.SuspectResolver(z.id, all[i])
 				}
 				answers <- answer{i, r}
 			}()
@@ -193,24 +202,25 @@ func (z *zone) ask(ctx context.Context, l *inquiry) (other *dns.Msg) {
 }
 
 // exchange asks a resolver from a new port with a new ID, so that answers are hard to forge.
-func (z *zone) exchange(ctx context.Context, to netip.AddrPort, m *dns.Msg, tcp bool) (*dns.Msg, error) {
+func (z *zone) exchange(ctx context.Context, l *inquiry, to netip.AddrPort) (*dns.Msg, error) {
+	m := l.query.Copy()
 	m.Id = dns.Id()
 	if vl1.ScopeOf(to.Addr()) != vl1.ScopeGlobal { // a public resolver cannot send a query back
 		opt := m.IsEdns0()
 		opt.Option = append(opt.Option, z.mark(m.Question[0].Name))
 	}
-	r, err := z.exchangeOver(ctx, "udp", to, m)
-	if err == nil && r.Truncated && tcp {
-		return z.exchangeOver(ctx, "tcp", to, m)
+	r, err := z.exchangeOver(ctx, l.dialer, "udp", to, m)
+	if err == nil && r.Truncated && l.tcp {
+		return z.exchangeOver(ctx, l.dialer, "tcp", to, m)
 	}
 	return r, err
 }
 
 var errOther = errors.New("answer to another question")
 
-func (z *zone) exchangeOver(ctx context.Context, protocol string, to netip.AddrPort, m *dns.Msg) (*dns.Msg, error) {
+func (z *zone) exchangeOver(ctx context.Context, via inside.Resolvers, protocol string, to netip.AddrPort, m *dns.Msg) (*dns.Msg, error) {
 	c := &dns.Client{Net: protocol, Timeout: time.Minute} // ctx ends earlier
-	conn, err := z.names.resolvers.DialResolver(ctx, z.id, protocol, to)
+	conn, err := via.DialResolver(ctx, z.id, protocol, to)
 	if err != nil {
 		return nil, err
 	}

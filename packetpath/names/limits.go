@@ -22,9 +22,10 @@ const (
 
 // client holds the limits of a device. In rare cases two devices share one.
 type client struct {
-	queries     packetpath.Bucket
-	forwards    atomic.Int32
-	connections atomic.Int32
+	queries       packetpath.Bucket
+	systemQueries packetpath.Bucket // see system.go
+	forwards      atomic.Int32
+	connections   atomic.Int32
 }
 
 const clients = 1 << 12

@@ -43,6 +43,12 @@ type origin struct {
 	id   uint16
 }
 
+// mayHaveReturned reports whether this member waits for the answer to the same question of another query.
+func (z *zone) mayHaveReturned(q *dns.Msg, asked dns.Question, from netip.Addr) bool {
+	first, isPending := z.pending.Load(asked)
+	return isPending && first != origin{from, q.Id}
+}
+
 // withoutLoops returns the resolvers that cannot have sent a query themselves. isShared is true for a name in a zone of the network.
 func (z *zone) withoutLoops(resolvers []netip.AddrPort, q *dns.Msg, asked dns.Question, from netip.Addr, isShared bool) []netip.AddrPort {
 	state := z.names.view.State()
@@ -50,8 +56,7 @@ func (z *zone) withoutLoops(resolvers []netip.AddrPort, q *dns.Msg, asked dns.Qu
 	if !exists || hasMark(q, z.mark(asked.Name)) {
 		return nil
 	}
-	first, isPending := z.pending.Load(asked)
-	mayHaveReturned := isPending && first != origin{from, q.Id}
+	mayHaveReturned := z.mayHaveReturned(q, asked, from)
 	// The programs on the resolver's machine ask here for shared names, too. A single member knows all pending questions, so it can tell
 	// their queries from returning ones.
 	knowsAll := isShared && len(state.Members) <= 1

@@ -6,6 +6,7 @@
 //	visible.go    hides the names that a policy keeps the asker from
 //	upstreams.go  decides which resolvers are asked about a name
 //	forward.go    forwards other names to upstream resolvers
+//	system.go     the resolvers of the server's own system
 //	loops.go      recognizes a query that a resolver has sent back
 //	portal.go     answers for the name of the portal
 //	label.go      converts display names to DNS names
@@ -46,6 +47,7 @@ type Names struct {
 	timeout  time.Duration // for upstream resolvers
 
 	resolvers inside.Resolvers
+	system    systemResolvers
 	portal    portal
 
 	asked       singleflight.Group // questions to resolvers

@@ -138,11 +138,11 @@ func (s *server) answer(b []byte, from netip.Addr, tcp bool, send func([]byte), 
 	err := q.Unpack(b)
 	switch {
 	case q.Opcode != dns.OpcodeQuery:
-		reply(problem(q, dns.RcodeNotImplemented))
+		reply(emptyAnswer(q, dns.RcodeNotImplemented))
 		return true
 	case err != nil || len(q.Question) != 1:
 		atomic.AddUint64(&c.Malformed, 1)
-		reply(problem(q, dns.RcodeFormatError))
+		reply(emptyAnswer(q, dns.RcodeFormatError))
 		return true
 	}
 	if strings.Contains(q.Question[0].Name, `\`) && !client.allow(oddName) {
@@ -170,8 +170,8 @@ func (s *server) recover(q *dns.Msg) {
 	}
 }
 
-// problem returns an empty answer with an error code.
-func problem(q *dns.Msg, code int) *dns.Msg {
+// emptyAnswer returns an empty answer with an error code.
+func emptyAnswer(q *dns.Msg, code int) *dns.Msg {
 	r := new(dns.Msg)
 	r.Id, r.Response, r.Opcode, r.RecursionDesired, r.Rcode = q.Id, true, q.Opcode, q.RecursionDesired, code
 	return r

@@ -16,6 +16,7 @@ import (
 type upstream struct {
 	suffix    string // with a final dot; ".": all other names
 	resolvers []netip.AddrPort
+	isSystem  bool          // it stands for the resolvers of this machine: see system.go
 	first     atomic.Uint32 // index of the resolver that answered last
 }
 
@@ -35,6 +36,9 @@ func upstreams(n *network.Network) (all []*upstream) {
 	for _, address := range n.Resolvers {
 		add(".", address)
 	}
+	if usesSystem(n) {
+		all = append(all, &upstream{suffix: ".", isSystem: true})
+	}
 	for _, r := range n.SuffixResolvers {
 		add(r.Suffix+".", r.Address)
 	}
@@ -47,6 +51,9 @@ func upstreams(n *network.Network) (all []*upstream) {
 func (ix *index) upstreamOf(name string) *upstream {
 	for _, u := range ix.upstreams {
 		if u.suffix == "." && neverOutside(name) && !(ix.network.SharedDomain && dns.IsSubDomain(ix.domain, name)) {
+			return nil
+		}
+		if u.isSystem && isInternal(name) {
 			return nil
 		}
 		if dns.IsSubDomain(u.suffix, name) {

@@ -42,6 +42,7 @@ func splitCluster(t *testing.T, n network.Network, devices ...string) (*cluster,
 	n.ID, n.Name, n.DNSDomain = home, "home", "example.com"
 	c.lan(n, devices...)
 	set := network.NetworkSuffixResolvers | network.NetworkSharedDomain | network.NetworkGatewayRoutes
+	set |= network.NetworkSystemResolvers | network.NetworkPublic
 	if n.Policy != "" {
 		set, n.PolicyLevel = set|network.NetworkRules|network.NetworkPolicy|network.NetworkPolicyLevel, network.ClosedPolicyLevel
 		n.Rules = vl2.AppendRules(nil, []vl2.Rule{{Type: vl2.ActionDrop}})

@@ -144,7 +144,7 @@ func (svc *Service) create(ctx context.Context, decide decider, change *admin.Ch
 		if !svc.controls(id.Controller()) {
 			return nil, foreignID(id)
 		}
-		create, err := svc.creation(change, id)
+		create, err := svc.creation(withSystemResolvers(ctx, state, new(network.Network), change), id)
 		if err != nil {
 			return nil, err
 		}
@@ -242,6 +242,7 @@ func (svc *Service) change(ctx context.Context, decide decider, change *admin.Ch
 		if resolved, err = withGatewayAddresses(change, n.Network, state.Networks.Devices(n.ID)); err != nil {
 			return nil, err
 		}
+		resolved = withSystemResolvers(ctx, state, n.Network, resolved)
 		q, err := svc.update(n.Network, resolved, from)
 		if err != nil {
 			return nil, err
@@ -342,6 +343,9 @@ func unusedSplitDNS(n *network.Network, q *network.Change) (unused network.Field
 	}
 	if !n.SharedDomain && !q.To.SharedDomain {
 		unused |= network.NetworkSharedDomain
+	}
+	if !n.SystemResolvers && !q.To.SystemResolvers {
+		unused |= network.NetworkSystemResolvers
 	}
 	return unused
 }

@@ -64,6 +64,7 @@ func TestEverySettingRoundTrips(t *testing.T) {
 		ServiceTags: []admin.DeviceTag{{ID: 1, Value: 3}},
 		Records:     []string{"nas A 10.1.0.7"}, Resolvers: []netip.AddrPort{netip.MustParseAddrPort("192.0.2.53:53")},
 		SuffixResolvers: []admin.SuffixResolver{{Suffix: "corp.test", Address: netip.MustParseAddrPort("192.0.2.54:53")}}, SharedDomain: true,
+		SystemResolvers:          true,
 		CertificateWindowSeconds: 600, Relays: []vl1.Address{7},
 		TraceTarget: 5, TraceLevel: 1, Extra: json.RawMessage(`{"a":1}`),
 		Watches: []admin.TagWatch{{Tag: admin.DeviceTag{ID: 1, Value: 2}, Seconds: 600}},

@@ -94,6 +94,7 @@ func drawSample(t *rapid.T) *sample {
 	n.DNS.Servers = mustRead(t, someOf(t, "servers", "10.1.0.53", "fd00::53"), admin.ParseIP)
 	n.Resolvers = mustRead(t, someOf(t, "resolvers", "192.0.2.53", "[2001:db8::1]:5353"), admin.ParseResolver)
 	n.SuffixResolvers = mustRead(t, someOf(t, "suffixes", "corp.test=192.0.2.53", "lan=[2001:db8::1]:5353"), admin.ParseSuffixResolver)
+	n.SystemResolvers = rapid.Bool().Draw(t, "system resolvers")
 	n.SharedDomain = rapid.Bool().Draw(t, "shared domain")
 	n.Records = someOf(t, "records", "nas A 10.1.0.7", "nas AAAA fd00::7", `@ TXT "it's; here"`, "www  CNAME nas")
 	n.TraceTarget, n.TraceLevel = vl1.Address(rapid.Uint32().Draw(t, "trace")), rapid.Uint32().Draw(t, "trace level")

@@ -74,3 +74,53 @@ func TestSplitDNSNeedsItsLevel(t *testing.T) {
 		t.Errorf("a shared domain: %v", err)
 	}
 }
+
+func TestFirstDNSServiceUsesTheSystemsResolvers(t *testing.T) {
+	for _, c := range []struct {
+		name             string
+		level            int
+		isPublic, hadDNS bool
+		role             string
+		resolvers        []string
+		want             string
+	}{
+		{name: "a new service", want: "system"},
+		{name: "a named resolver", resolvers: []string{"192.0.2.53"}, want: "192.0.2.53:53"},
+		{name: "the choice of none", resolvers: []string{}},
+		{name: "a network that has the service", hadDNS: true},
+		{name: "a network that has it, and is asked", hadDNS: true, resolvers: []string{"system"}, want: "system"},
+		{name: "a public network", isPublic: true},
+		{name: "a role that may name no resolver", role: admin.ConsoleNetworks},
+		{name: "before the upgrade is finalized", level: network.SplitDNSLevel - 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			svc, _ := newAdminAPI(t)
+			setLevel(t, svc, network.SplitDNSLevel-1)
+			change := &admin.Change{ID: createHome(t, svc, c.isPublic).ID}
+			change.Services = []admin.NetworkService{{Name: "dns", DNS: true}}
+			change.Mark(&change.Services)
+			if c.hadDNS {
+				if _, err := svc.ChangeNetwork(t.Context(), change); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if c.level == 0 {
+				setLevel(t, svc, network.SplitDNSLevel)
+			}
+			if c.resolvers != nil {
+				_ = change.SetResolvers(new(admin.Network), c.resolvers) // they are valid
+			}
+			ctx := t.Context()
+			if c.role != "" {
+				ctx = admin.WithRights(ctx, &admin.Rights{Role: c.role})
+			}
+			n, err := svc.ChangeNetwork(ctx, change)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.Join(n.ResolverTexts(), " "); got != c.want {
+				t.Errorf("the resolvers are %q, want %q", got, c.want)
+			}
+		})
+	}
+}

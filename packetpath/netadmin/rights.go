@@ -61,7 +61,7 @@ func (svc *Service) SetHolders(h Holders) { svc.holders = h }
 // permitTargets applies [admin.Rights.PermitTargets]. It binds a change of targets to the revision of the network, so that it cannot bring
 // back one that was removed meanwhile.
 func (svc *Service) permitTargets(rights *admin.Rights, state *fsm.State, change *network.Change) error {
-	if change.Set&(network.NetworkServices|network.NetworkResolvers|network.NetworkSuffixResolvers) == 0 {
+	if change.Set&(network.NetworkServices|network.NetworkResolvers|network.NetworkSuffixResolvers|network.NetworkSystemResolvers) == 0 {
 		return nil
 	}
 	old := &network.Network{ID: change.To.ID}

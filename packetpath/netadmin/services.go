@@ -2,6 +2,7 @@ package netadmin
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -45,6 +46,25 @@ func (svc *Service) describeServices(state *fsm.State, n *network.Network) []adm
 func (svc *Service) uses(s *network.Service, f *network.Forward) bool {
 	to, ok := forward.Target(s, f.Protocol, f.Port, svc.member)
 	return ok && to == f.To && !forward.Optional(s, f.Protocol, f.Port, svc.member)
+}
+
+// withSystemResolvers lets the first DNS service of a network answer for other names, too, because Android sends all its queries there.
+// It adds nothing that the caller could not have set.
+func withSystemResolvers(ctx context.Context, state *fsm.State, n *network.Network, c *admin.Change) *admin.Change {
+	_, hadDNS := n.DNSService()
+	addsDNS := !hadDNS && slices.Contains(c.Set, "services") && slices.ContainsFunc(c.Services, func(s admin.NetworkService) bool { return s.DNS })
+	isChosen := len(n.Resolvers) > 0 || slices.Contains(c.Set, "resolvers") || slices.Contains(c.Set, "system_resolvers")
+	isPublic := n.Public || (slices.Contains(c.Set, "public") && c.Public)
+	if !addsDNS || isChosen || isPublic || state.Feature() < network.SplitDNSLevel {
+		return c
+	}
+	if admin.RightsOf(ctx).PermitTargets(&admin.NetworkSettings{}, &admin.NetworkSettings{SystemResolvers: true}) != nil {
+		return c
+	}
+	with := *c
+	with.Set, with.SystemResolvers = slices.Clone(c.Set), true
+	with.Mark(&with.SystemResolvers)
+	return &with
 }
 
 // complete fills in what a change of network n leaves open: the addresses of services, and the DNS settings for a DNS service. The completed

@@ -81,6 +81,7 @@ var networkSettings = []setting{
 	converted(network.NetworkSharedDomain, func(a inAPI) *bool { return &a.SharedDomain },
 		func(isShared bool, n inLog) error { n.SharedDomain = isShared; return nil },
 		func(n inLog) bool { return n.SharedDomain }),
+	same(network.NetworkSystemResolvers, func(a inAPI, n inLog) (*bool, *bool) { return &a.SystemResolvers, &n.SystemResolvers }),
 	converted(network.NetworkServiceTags, func(a inAPI) *[]admin.DeviceTag { return &a.ServiceTags }, serviceTagsToLog, serviceTagsFromLog),
 	converted(network.NetworkWatches, func(a inAPI) *[]admin.TagWatch { return &a.Watches }, watchesToLog, watchesFromLog),
 	// Services name members, so services.go converts them with the state of the cluster.

@@ -81,6 +81,9 @@ type NetworkSettings struct {
 	SuffixResolvers []SuffixResolver `json:"suffix_resolvers,omitempty" limit:"32"`
 	// SharedDomain lets the resolvers answer for the names in the network's domain that the network lacks. It needs feature level 8.
 	SharedDomain bool `json:"shared_domain,omitempty"`
+	// SystemResolvers lets each server ask its own resolvers about public names, while Resolvers is empty and the network is private. A
+	// change that adds the first DNS service turns it on, unless it sets resolvers. It needs feature level 8.
+	SystemResolvers bool `json:"system_resolvers,omitempty"`
 }
 
 // Assign selects the IP addresses that devices get automatically.

@@ -48,8 +48,19 @@ func ParseSuffixResolver(text string) (r SuffixResolver, err error) {
 	return r, err
 }
 
+// SystemResolver stands for [NetworkSettings.SystemResolvers] in a list of resolvers.
+const SystemResolver = "system"
+
+// ResolvesOtherNames reports whether the DNS service of a network answers for the names of the internet.
+func (n *NetworkSettings) ResolvesOtherNames() bool {
+	return len(n.Resolvers) > 0 || (n.SystemResolvers && !n.Public)
+}
+
 // ResolverTexts formats all resolvers of a network for [Change.SetResolvers].
 func (n *NetworkSettings) ResolverTexts() (all []string) {
+	if n.SystemResolvers && len(n.Resolvers) == 0 {
+		all = append(all, SystemResolver)
+	}
 	for _, at := range n.Resolvers {
 		all = append(all, at.String())
 	}
@@ -59,15 +70,24 @@ func (n *NetworkSettings) ResolverTexts() (all []string) {
 	return all
 }
 
-// SetResolvers replaces all resolvers of a network with words of the form [SUFFIX=]ADDRESS.
+// SetResolvers replaces all resolvers of a network with words of the form [SUFFIX=]ADDRESS, or [SystemResolver].
 func (c *Change) SetResolvers(n *Network, words []string) (err error) {
 	var plain, suffixed []string
 	for _, word := range words {
-		if strings.Contains(word, "=") {
+		switch {
+		case word == SystemResolver:
+			c.SystemResolvers = true
+		case strings.Contains(word, "="):
 			suffixed = append(suffixed, word)
-		} else {
+		default:
 			plain = append(plain, word)
 		}
+	}
+	if c.SystemResolvers && len(plain) > 0 {
+		return fmt.Errorf("both %s and %s would answer for all other names: choose one", SystemResolver, plain[0])
+	}
+	if c.SystemResolvers || n.SystemResolvers { // an older server refuses the field
+		c.Mark(&c.SystemResolvers)
 	}
 	c.Mark(&c.Resolvers)
 	if len(suffixed)+len(n.SuffixResolvers) > 0 { // an older server refuses the field

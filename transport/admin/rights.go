@@ -89,9 +89,13 @@ type target struct {
 	ServiceForward
 	proxy    bool
 	resolver netip.AddrPort
+	isSystem bool // the resolvers of the servers
 }
 
 func (n *NetworkSettings) targets() (all []target) {
+	if n.SystemResolvers {
+		all = append(all, target{isSystem: true})
+	}
 	for _, address := range n.Resolvers {
 		all = append(all, target{resolver: address})
 	}

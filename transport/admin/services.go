@@ -90,6 +90,9 @@ func (n *Network) ServiceText(s *NetworkService) string {
 		if resolvers := n.ResolverTexts(); len(resolvers) > 0 {
 			names[0] += ", others from"
 			names = append(names, resolvers...)
+			if resolvers[0] == SystemResolver && !n.ResolvesOtherNames() {
+				names[1] += " (not in a public network)"
+			}
 		}
 		parts = append(names, parts...)
 	}

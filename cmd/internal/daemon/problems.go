@@ -44,7 +44,7 @@ func (m *member) otherProblems() []problem.Problem {
 	_, express := m.expressState()
 	all := slices.Concat(
 		m.endpointProblems(), m.steering.ListProblems(), upgrade.ProblemsIn(state), m.networks.Admin().ListFlaws(),
-		m.forwards.ListProblems(),
+		m.forwards.ListProblems(), m.names.ListProblems(),
 		m.fleet.ListProblems(), m.portal.Load().ListProblems(), m.webhooks.ListProblems(), m.unreadable.ListProblems(state),
 		m.limitProblems(), m.upstream.ListProblems(), m.moonProblems(), m.returns.ListProblems(), m.cfg.Restore.ListProblems(),
 		m.challenges.ListProblems(), m.startProblems, express,

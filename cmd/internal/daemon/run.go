@@ -423,6 +423,9 @@ func (m *member) wire() error {
 	})
 	m.forwards.SetStacks(m.services.Stacks())
 	m.names.SetResolvers(m.forwards.Resolvers())
+	if m.process != nil { // in tests, members share a process and have no real network
+		m.names.UseSystemResolvers("/etc/resolv.conf")
+	}
 	m.names.SetPortal(func() string { return m.portal.Load().Host() })
 	m.root.SetServices(m.services)
 	m.networks.SetFrames(m.services)

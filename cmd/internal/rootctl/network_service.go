@@ -30,7 +30,7 @@ func (o *serviceOptions) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&o.to, "to", nil, "[PORT=]ADDRESS:PORT[/tcp|/udp][@SERVER]: where servers reach the service; can be repeated")
 	f.BoolVar(&o.dns, "dns", false, "answer DNS queries about the network")
-	f.StringArrayVar(&o.resolvers, "resolver", nil, "[SUFFIX=]ADDRESS: DNS server for all other names or for a suffix, or \"off\"; can be repeated")
+	f.StringArrayVar(&o.resolvers, "resolver", nil, "[SUFFIX=]ADDRESS: DNS server for all other names or for a suffix, \"system\" or \"off\"; can be repeated")
 	f.BoolVar(&o.sharedDomain, "shared-domain", false, "ask the resolver for the names in the network's domain that the network does not have")
 	f.StringArrayVar(&o.addresses, "address", nil, "address of the service in the network (default: a free one); can be repeated")
 	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE: a tag of the rules, for all services of the network; can be repeated")
@@ -49,7 +49,8 @@ func newServiceAdd(e *env) *cobra.Command {
 		Use:   "add NETWORK NAME",
 		Short: "Add a service",
 		Long: "add offers a service at a free address of the network. A service with the name dns, or with --dns, is the DNS server of the network: it resolves the names of all devices. " +
-			"It refuses other names, unless --resolver names a DNS server that answers for them. Android devices need one: they send all their queries to it.\n\n" +
+			"Android sends all its queries to it, so it passes other names on to the server's own resolvers (--resolver system). " +
+			"--resolver can name another DNS server, and --resolver off refuses other names.\n\n" +
 			serviceResolvers + serviceTo,
 		Example: "  rootctl network service add home dns\n" +
 			"  rootctl network service add home dns --resolver 9.9.9.9\n" +

@@ -67,7 +67,7 @@ func TestReportsOfFormerPlanets(t *testing.T) {
 
 	for _, c := range []struct {
 		name    string
-		level   uint16
+		level   int
 		reports []report
 		want    []string
 	}{

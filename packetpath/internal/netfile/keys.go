@@ -102,6 +102,7 @@ var networkKeys = []key[admin.Network]{
 	list("resolvers", func(n inNetwork) *[]netip.AddrPort { return &n.Resolvers }, admin.SplitWords, admin.ParseResolver),
 	list("suffix_resolvers", func(n inNetwork) *[]admin.SuffixResolver { return &n.SuffixResolvers }, admin.SplitWords,
 		admin.ParseSuffixResolver),
+	flag("system_resolvers", func(n inNetwork) *bool { return &n.SystemResolvers }),
 	flag("shared_domain", func(n inNetwork) *bool { return &n.SharedDomain }),
 	words(keyRecords, splitLines, func(n inNetwork) []string { return n.Records }, setRecords),
 	parsed("trace_target", traceTargetText, setTraceTarget),
