@@ -59,6 +59,12 @@ var (
 		Fix:  "Let large packets and fragments pass to the device.",
 		Page: "troubleshooting.md#devices-do-not-reach-each-other", Local: true, Fields: StatusNotices | MembersNotices,
 	})
+	DeviceReachesNothing = declare(Kind{
+		Code: "device-reaches-nothing", Severity: Warning, Title: "A new device reaches nothing",
+		Fix:  "Remove the cause. The server checks again for an hour.",
+		Page: "invitations.md#when-the-page-ends", Local: true,
+		more: "more new devices that reach nothing: %s; rootctl audit-log lists them",
+	})
 	DevicesUnheard = declare(Kind{
 		Code: "devices-unheard", Severity: Warning, Title: "The cluster does not hear its devices",
 		Fix:  "Check the internet connection and the firewall of the servers.",

@@ -50,6 +50,7 @@ func (p *Portal) ListProblems() []problem.Problem {
 	last := p.LastStatus()
 	return slices.Concat(
 		p.ExpiringCertificates(), problem.PortalOrderFailing.If(sourceACME, last.Problem), problem.PortalUnreached.If("", last.Unreached),
+		p.arrivalProblems(),
 	)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/fsm/network"
+	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/install"
 	"github.com/rootd/rootd/transport/vl2"
 )
@@ -47,7 +48,7 @@ func (p *Portal) showFailure(w http.ResponseWriter, err error) {
 }
 
 func (p *Portal) showSuccess(w http.ResponseWriter, text string) {
-	p.show(w, http.StatusOK, "message.html", message{"You are in", text, "good"})
+	p.show(w, http.StatusOK, "message.html", message{"The device is authorized", text, "good"})
 }
 
 // typedWithin is how long a form waits for its device, which has joined before its address was typed.
@@ -55,22 +56,34 @@ const typedWithin = time.Second
 
 // phoneSteps is the page that leads a phone into a network.
 type phoneSteps struct {
-	Action     string // of the form
-	Networks   []namedNetwork
-	PlanetLink string // "": the app needs no planet
-	Planet     string // base64
-	Person     string
-	Own        []ownDevice // of that person
-	Failure    string
-	Device     string // as typed
-	Name       string
+	System      system
+	Systems     []system
+	Page        string // the path of the links to other systems; "": that of the request
+	Action      string // of the form
+	Networks    []joinedNetwork
+	HasUpstream bool   // a device with the default planet finds the networks
+	PlanetLink  string // "": the app needs no planet, or takes none
+	Planet      string // base64
+	Person      string
+	Own         []ownDevice // of that person
+	Failure     string
+	Device      string // as typed
+	Name        string
+}
+
+// CannotJoin reports whether the app can neither take the planet nor do without it.
+func (s *phoneSteps) CannotJoin() bool { return s.System.KeepsPlanet && !s.HasUpstream }
+
+// joinedNetwork is a network that the app is to join.
+type joinedNetwork struct {
+	namedNetwork
+	Link string
+	DNS  dnsAdvice
 }
 
 // invitationSteps is the page of an invitation, with the steps for one system.
 type invitationSteps struct {
 	*phoneSteps
-	System            system
-	Systems           []system
 	AsksName          bool
 	Expires           string
 	Shell, PowerShell string // the install commands
@@ -97,18 +110,34 @@ func (p *Portal) named(id vl2.NetworkID) namedNetwork {
 	return namedNetwork{id, cmp.Or(name, id.String())}
 }
 
-func (p *Portal) phoneSteps(r *http.Request, networks ...vl2.NetworkID) *phoneSteps {
+// phoneSteps returns the steps for a device that gets some rights.
+func (p *Portal) phoneSteps(r *http.Request, device admin.Device, networks ...vl2.NetworkID) *phoneSteps {
 	steps := &phoneSteps{Action: r.URL.Path, Device: r.PostFormValue("device"), Name: r.PostFormValue("name")}
-	if planet := p.state().Planet; planet != nil && len(p.o.ForeignRoots()) == 0 {
+	steps.System, steps.Systems, steps.HasUpstream = systemOf(r), systems, len(p.o.ForeignRoots()) > 0
+	if planet := p.state().Planet; planet != nil && !steps.HasUpstream && !steps.System.KeepsPlanet {
 		steps.PlanetLink, steps.Planet = install.PhoneLink(planet.Raw), base64.StdEncoding.EncodeToString(planet.Raw)
 	}
 	for _, id := range networks {
-		steps.Networks = append(steps.Networks, p.named(id))
+		joined := joinedNetwork{p.named(id), joinLink(id), dnsNone}
+		if n, err := p.o.Networks.Admin().ShowNetwork(r.Context(), id); err == nil {
+			joined.DNS = adviseDNS(n, device, p.o.Identity.Address)
+		}
+		steps.Networks = append(steps.Networks, joined)
 	}
 	return steps
 }
 
+// joinLink returns the link that adds a network in ZeroTier's apps.
+func joinLink(id vl2.NetworkID) string {
+	return "https://joinzt.com/addnetwork?nwid=" + id.String() + "&v=1"
+}
+
+func allowScript(w http.ResponseWriter) {
+	w.Header().Set("Content-Security-Policy", contentPolicy+"; script-src 'self'; connect-src 'self'")
+}
+
 func (p *Portal) showPhone(w http.ResponseWriter, steps *phoneSteps, failure error) {
+	allowScript(w)
 	p.show(w, p.noteFailure(steps, failure), "phone.html", steps)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/portal/acme"
+	"github.com/rootd/rootd/cmd/internal/portal/arrivals"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -73,7 +74,7 @@ type Portal struct {
 	checking sync.Mutex // held during a fetch, so that callers share it
 	reach    atomic.Pointer[reach]
 
-	follows atomic.Int32 // see [mostFollows]
+	arrivals *arrivals.Follower
 
 	// Guesses counts the requests with a wrong secret.
 	Guesses atomic.Uint64
@@ -107,6 +108,7 @@ func New(o Options) *Portal {
 	p.certificate = acme.New(acme.Options{
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, AddressKey: p.pinnedPrivateKey, Logger: o.Logger,
 	})
+	p.arrivals = arrivals.New(arrivals.Options{Check: o.Networks.CheckArrival, HasAccess: p.hasAccess, Report: p.reportArrival})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)
 	o.Networks.Admin().SetMoves(admission.MoveOf)

@@ -118,6 +118,9 @@ func (p *Portal) Invite(ctx context.Context, q *admin.InvitationRequest) (*admin
 	made, err := p.Admission.Invite(ctx, q)
 	if err == nil && len(made.GatewayTo) == 0 {
 		made.IPhone = p.iPhones()
+		if n, err := p.o.Networks.Admin().ShowNetwork(ctx, made.Network); err == nil { // otherwise it was deleted meanwhile
+			made.Notes = append(made.Notes, androidNotes(n, adviseDNS(n, invitedDevice(&made.InvitationTerms), p.o.Identity.Address))...)
+		}
 	}
 	if err != nil || q.DryRun {
 		return made, err

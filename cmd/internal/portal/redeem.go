@@ -175,14 +175,14 @@ func (p *Portal) showSteps(w http.ResponseWriter, r *http.Request, failure error
 		p.showFailure(w, err)
 		return
 	}
-	steps := &invitationSteps{phoneSteps: p.phoneSteps(r, v.Network), System: systemOf(r), Systems: systems, AsksName: v.Name == ""}
+	steps := &invitationSteps{phoneSteps: p.phoneSteps(r, invitedDevice(&v.InvitationTerms), v.Network), AsksName: v.Name == ""}
 	steps.Expires, links = v.Expires.Format(admission.TimeFormat), putFirst(links, r.Host)
 	steps.Shell, _ = install.ShellLine(links)
 	steps.PowerShell, _ = install.PowerShellLine(links)
 	if isPersonal(v) {
 		steps.Progress = p.progressPath(r, v, 0)
 	}
-	w.Header().Set("Content-Security-Policy", contentPolicy+"; script-src 'self'; connect-src 'self'")
+	allowScript(w)
 	p.show(w, p.noteFailure(steps.phoneSteps, failure), "invitation.html", steps)
 }
 
@@ -211,5 +211,5 @@ func (p *Portal) showRedeemed(w http.ResponseWriter, r *http.Request, text strin
 		p.showSuccess(w, text)
 		return
 	}
-	p.showArrival(w, r, v, a)
+	p.showInvited(w, r, v, a, p.progressPath(r, v, a))
 }

@@ -41,6 +41,7 @@ func (p *Portal) Run(ctx context.Context, operators Operators, proxy net.Listene
 	defer cancel()
 	wg.Go(func() { p.certificate.Run(ctx) })
 	wg.Go(func() { p.runChecks(ctx) })
+	wg.Go(func() { p.arrivals.Run(ctx) })
 	wg.Go(func() { p.Admission.Run(ctx, p.o.Cluster.IsLeader) })
 	wg.Go(func() { p.Admission.WatchMoves(ctx, p.o.Cluster.IsLeader, p.o.Networks.Devices) })
 	secure := &tls.Config{GetCertificate: p.certificateFor, MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", acme.ChallengeProtocol}}
@@ -92,6 +93,7 @@ func (p *Portal) newRoutes() *http.ServeMux {
 	pages.HandleFunc("POST /i/{code}/moved", p.reportMove(""))
 	pages.HandleFunc("GET /signin", p.ifSignIn(p.showPhoneSignIn))
 	pages.HandleFunc("POST /signin", p.ifSignIn(p.beginSignIn))
+	pages.HandleFunc("GET /signin/progress", p.ifSignIn(p.showSignInProgress))
 	pages.HandleFunc("POST /signin/phone", p.ifSignIn(p.admitPhone))
 	pages.HandleFunc("GET "+admission.CallbackPath, p.ifSignIn(p.finishSignIn))
 	pages.HandleFunc("GET "+admission.TrialPath+"{trial}", p.ifSignIn(p.beginTrial))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rootd/rootd/cmd/internal/admission"
+	"github.com/rootd/rootd/cmd/internal/portal/arrivals"
 	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/transport/admin"
@@ -215,8 +216,8 @@ func (p *Portal) showPhoneFor(w http.ResponseWriter, r *http.Request, failure er
 		p.showFailure(w, noNetwork(who))
 		return
 	}
-	steps := p.phoneSteps(r, open...)
-	steps.Action, steps.Person = "/signin/phone", who.Name
+	steps := p.phoneSteps(r, admin.Device{Owner: who.Name}, open...)
+	steps.Page, steps.Action, steps.Person = "/signin", "/signin/phone", who.Name
 	for _, d := range p.Admission.DevicesOf(who, open) {
 		steps.Own = append(steps.Own, ownDevice{p.named(d.Network), d, accessOf(d)})
 	}
@@ -228,8 +229,14 @@ func (p *Portal) admitPhone(w http.ResponseWriter, r *http.Request) {
 	id, _ := vl2.ParseNetworkID(r.PostFormValue("network")) // network 0 has no policy
 	a, err := deviceOf(r)
 	if who != nil && p.now().Sub(who.At) <= phoneWithin && err == nil {
-		if err = p.admitFor(r, who, id, a, r.PostFormValue("name")); err == nil {
+		device := arrivals.Device{Network: id, Address: a}
+		isRenewal := p.hasAccess(device)
+		switch err = p.admitFor(r, who, id, a, r.PostFormValue("name")); {
+		case err == nil && isRenewal:
 			p.showSuccess(w, p.welcome(r.Context(), id, a))
+			return
+		case err == nil:
+			p.showArrival(w, r, device, progress{Again: "/signin" + p.progressQuery(follower{Network: id, Device: a}, r)})
 			return
 		}
 	}

@@ -10,7 +10,9 @@ import (
 type system struct {
 	ID, Name string
 	IsPhone  bool
-	agents   []string // parts of the User-Agent of its browsers
+	// KeepsPlanet is set if the app takes no planet file. That for iOS has lost the setting in version 1.16.0.
+	KeepsPlanet bool
+	agents      []string // parts of the User-Agent of its browsers
 }
 
 // systems are in the order of the page's tabs.
@@ -18,7 +20,7 @@ var systems = []system{
 	{ID: "windows", Name: "Windows", agents: []string{"Windows"}},
 	{ID: "macos", Name: "macOS", agents: []string{"Macintosh"}},
 	{ID: "linux", Name: "Linux", agents: []string{"Linux", "BSD"}},
-	{ID: "ios", Name: "iOS", IsPhone: true, agents: []string{"iPhone", "iPad", "iPod"}},
+	{ID: "ios", Name: "iOS", IsPhone: true, KeepsPlanet: true, agents: []string{"iPhone", "iPad", "iPod"}},
 	{ID: "android", Name: "Android", IsPhone: true, agents: []string{"Android"}},
 }
 

@@ -110,7 +110,7 @@ func TestWhatATokenHasOpenedEnds(t *testing.T) {
 	address := phone.id.Address.String()
 	provider.QueueUser(account("eve"))
 	v.gets(http.StatusOK, "Signed in as", "POST /signin", form("for", "phone"))
-	v.gets(http.StatusOK, "You are in", "POST /signin/phone", deviceForm(phone, "network", home))
+	v.gets(http.StatusOK, "Your device is authorized", "POST /signin/phone", deviceForm(phone, "network", home))
 
 	s.says("device block "+home+" "+address, "api-token", "revoke", "ci", "--cascade")
 	if rule := s.ctl("sign-in", "status"); strings.Contains(rule, "eve@") || !strings.Contains(rule, "ann@") {

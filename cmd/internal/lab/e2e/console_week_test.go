@@ -38,14 +38,19 @@ type tab struct {
 // openTab returns a tab that has opened a login link of the console, and can inspect pages.
 func openTab(t *testing.T, link string) *tab {
 	t.Helper()
+	b := newInspectingTab(t)
+	b.base, _, _ = strings.Cut(link, "/login")
+	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
+	return b
+}
+
+func newInspectingTab(t *testing.T, options ...chromedp.ExecAllocatorOption) *tab {
+	t.Helper()
 	axe, err := os.ReadFile(filepath.Join(installFromNPM(t, axePackage), "node_modules/axe-core/axe.min.js"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &tab{T: t, ctx: startBrowser(t), axe: string(axe)}
-	b.base, _, _ = strings.Cut(link, "/login")
-	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
-	return b
+	return &tab{T: t, ctx: startBrowser(t, options...), axe: string(axe)}
 }
 
 func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {

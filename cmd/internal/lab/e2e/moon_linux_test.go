@@ -40,6 +40,18 @@ type moonHome struct {
 // newMoonLab has members at some places. The clients take the two versions in turn.
 func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome) *moonLab {
 	t.Helper()
+	l := newMoonLabWithoutDevices(t, bin, members, homes)
+	for _, c := range l.clients {
+		l.startClient(c, l.planet)
+		l.ctl("network", "device", "authorize", "home", c.address)
+		l.setDevice(c, "--address", c.ip)
+	}
+	return l
+}
+
+// newMoonLabWithoutDevices has an empty network. The clients have not started.
+func newMoonLabWithoutDevices(t *testing.T, bin binaries, members []float64, homes []moonHome) *moonLab {
+	t.Helper()
 	versions := testenv.ZeroTier(t)
 	programs := []string{versions.One, versions.Other}
 	l := &moonLab{whyLab: &whyLab{T: t, bin: bin, first: bin, dir: t.TempDir()}}
@@ -73,11 +85,6 @@ func newMoonLab(t *testing.T, bin binaries, members []float64, homes []moonHome)
 	l.await("all members vote", func() bool { return strings.Count(l.ctl("member", "list"), " voter") == len(members)-1 })
 	l.ctl("upstream", "set", l.planet)
 	l.createNetwork()
-	for _, c := range l.clients {
-		l.startClient(c, l.planet)
-		l.ctl("network", "device", "authorize", "home", c.address)
-		l.setDevice(c, "--address", c.ip)
-	}
 	return l
 }
 

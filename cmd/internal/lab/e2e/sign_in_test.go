@@ -62,8 +62,8 @@ func (s *site) signInPage(d *device) string {
 func TestSignIn(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 2)
-	provider, v, all := s.addProvider(), s.visitor(0), s.asking(s.home, 4)
-	laptop, other, phone, server := all[0], all[1], all[2], all[3]
+	provider, v, all := s.addProvider(), s.visitor(0), s.asking(s.home, 5)
+	laptop, other, phone, server, tablet := all[0], all[1], all[2], all[3], all[4]
 	signsIn := func(who mockoidc.User, status int, text, page string) {
 		t.Helper()
 		provider.QueueUser(who)
@@ -104,8 +104,11 @@ func TestSignIn(t *testing.T) {
 	signsIn(account("ben"), http.StatusOK, "Signed in as", "/signin")
 	v.gets(http.StatusForbidden, "belongs to another person", "POST /signin/phone", phoneForm(laptop))
 	v.gets(http.StatusForbidden, "without a sign-in", "POST /signin/phone", phoneForm(server))
+	waiting := v.gets(http.StatusOK, "Your device is authorized", "POST /signin/phone", phoneForm(tablet))
+	v.gets(http.StatusOK, "Almost there", "GET "+regexp.MustCompile(`/signin/progress\?of=[\w-]+`).FindString(waiting), "")
+	v.gets(http.StatusGone, "too old", "GET /signin/progress?of=x", "")
 	s.ctl("sign-in", "network", "home", "--domain", "@example.net", "--for", "1s")
-	v.gets(http.StatusOK, "You are in", "POST /signin/phone", phoneForm(phone))
+	v.gets(http.StatusOK, "Your device is authorized", "POST /signin/phone", phoneForm(phone))
 	eventually(t, "the access ends", func() bool { return strings.Contains(s.ctl("network", "device", "list", "home"), "expired") })
 	signsIn(ann, http.StatusForbidden, "belongs to another person", s.signInPage(phone))
 

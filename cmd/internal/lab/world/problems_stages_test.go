@@ -553,8 +553,9 @@ func networkStages() map[*problem.Kind]stage {
 			o.pi2.mu.Unlock()
 			time.Sleep(2 * time.Minute)
 		}),
-		problem.ServiceTargetDown: testedIn("packetpath/forward", "TestHealth"),
-		problem.ResolverDown:      testedIn("packetpath/forward", "TestResolverHealth"),
+		problem.DeviceReachesNothing: testedIn("cmd/internal/lab/e2e", "TestPageFollowsDevicesOfTheUpstream"),
+		problem.ServiceTargetDown:    testedIn("packetpath/forward", "TestHealth"),
+		problem.ResolverDown:         testedIn("packetpath/forward", "TestResolverHealth"),
 	}
 }
 

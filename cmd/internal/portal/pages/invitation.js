@@ -2,7 +2,7 @@
 'use strict';
 
 // An iPad calls itself a Mac.
-if (!location.search && document.querySelector('.systems [aria-current]')?.search === '?for=macos' && navigator.maxTouchPoints > 1) {
+if (!location.search && location.pathname !== '/signin/phone' && document.querySelector('.systems [aria-current]')?.search === '?for=macos' && navigator.maxTouchPoints > 1) {
   location.replace('?for=ios');
 }
 
