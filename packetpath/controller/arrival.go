@@ -192,7 +192,7 @@ func (in *inquiry) arrivalAlone(device *why.Party, s *surroundings) Arrival {
 		dest = netip.MustParseAddr("2001:db8::2")
 	}
 	root := in.self.Address
-	in.service = "none" // with a service as the other end, only the sender is asked
+	in.service = "(none)" // with a service as the other end, only the sender is asked
 	flow := &why.Flow{Protocol: why.ICMP, Network: in.entry.ID, Root: root, Sender: device.Address, Receiver: root, NoPing: true}
 	flow.Source, flow.Dest, flow.Hop = source, dest, dest
 	seen := in.Observe(flow, true).Sender

@@ -108,8 +108,8 @@ func (p *polling) start(ctx context.Context, polls *sync.WaitGroup) {
 			p.record(m, a, why.Report{Failure: fmt.Sprintf("server %s does not answer this server", m.Name)})
 		}
 	}
-	service, _ := p.described.Service(p.service)
-	if p.test && p.service != "" && why.IsForwarded(service, p.flow.Traffic) {
+	service, exists := p.described.Service(p.service)
+	if p.test && exists && why.IsForwarded(service, p.flow.Traffic) {
 		p.trying = len(members)
 		for _, m := range members {
 			polls.Go(func() { p.tryTarget(ctx, m) })

@@ -110,6 +110,7 @@ func (p *Portal) showArrival(w http.ResponseWriter, r *http.Request, d arrivals.
 	}
 	page.Result, page.Authorized, page.IsPhone = p.arrivals.Follow(d), true, systemOf(r).IsPhone
 	if !page.IsIn() {
+		allowScript(w)
 		p.show(w, http.StatusOK, "progress.html", page)
 		return
 	}
@@ -125,7 +126,7 @@ func (p *Portal) hasAccess(d arrivals.Device) bool {
 }
 
 func (p *Portal) describeArrival(r *arrivals.Result) string {
-	const text = "device %s has joined %s, but reaches nothing: %s"
+	const text = "%s has joined %s, but reaches nothing: %s"
 	return fmt.Sprintf(text, p.state().Networks.DeviceOrEmpty(r.Network, r.Address).Label(), p.named(r.Network).Name, r.Finding)
 }
 

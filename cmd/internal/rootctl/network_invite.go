@@ -48,6 +48,7 @@ func newNetworkInvite(e *env) *cobra.Command {
 		Short: "Print an install command that adds a device to a network",
 		Long: "invite prints an install command for Linux and macOS, one for Windows, and a link to a page with the steps for each system. The command installs the planet file unless the device can use the upstream, joins the network, authorizes the device, " +
 			"names the device after its host, and turns on the network's names. A network without devices gets the service dns for that.\n\n" +
+			"An iPhone can use the link only with an upstream. invite names the step that is missing for phones.\n\n" +
 			"With --replace, the new device takes the name, addresses, tags, owner, routes and watch of an old one, which is then blocked.\n\n" +
 			"Devices must reach TCP port 443 of this server. Anybody who has the command can use it, and the cluster cannot show it again.",
 		Example: "  rootctl network invite home\n  rootctl network invite home --note \"for Ben\" --for 8h\n" +

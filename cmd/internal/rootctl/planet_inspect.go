@@ -51,7 +51,7 @@ func newPlanetExport(e *env) *cobra.Command {
 		Short: "Convert a planet or moon",
 		Long: "export writes to standard output, or to --out. Formats: file (the binary that devices read), base64, hex, definition " +
 			"(the JSON of zerotier-idtool, without any secret), qr (a QR code with the base64 form; with --out a PNG picture), " +
-			"link (for the ZeroTier app on a phone), and link-qr (that link as a QR code).",
+			"link (for the ZeroTier app on Android), and link-qr (that link as a QR code).",
 		Example: "  rootctl planet export current --out planet\n  rootctl planet export current --format base64\n  rootctl planet export current --format qr --out planet.png",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w, raw, err := e.world(cmd.Context(), args[0])

@@ -26,8 +26,8 @@ func newPlanetInstall(e *env) *cobra.Command {
 		Long: "install prints a script to paste into a terminal of the device. It keeps the old planet, installs the new one, restarts ZeroTier, and waits until " +
 			"the root answers. It also prints the command that undoes all this. It can run again at any time.\n\n" +
 			"The script finds ZeroTier as a package, a snap, a container, and on OpenWrt.\n\n" +
-			"For android and ios, install prints a link, its QR code, and the planet as text. " +
-			"ZeroTier's apps take these from version 1.16.0 on.",
+			"For android, install prints a link, its QR code, and the planet as text. ZeroTier's app takes these from version 1.16.0 on. " +
+			"The app for iOS has lost that setting in 1.16.0, so iPhones need rootctl upstream set.",
 		Example: "  rootctl planet install --for windows\n  rootctl planet install --for linux | ssh root@laptop sh\n  rootctl planet install --for macos planet > install.sh",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := current
@@ -43,7 +43,7 @@ func newPlanetInstall(e *env) *cobra.Command {
 }
 
 // phoneSteps has a place for the QR code, the link, and the planet in base64.
-const phoneSteps = `The ZeroTier app takes a planet from version 1.16.0 on.
+const phoneSteps = `The ZeroTier app for Android takes a planet from version 1.16.0 on.
 These steps follow ZeroTier's manual; they were not tried on a phone.
 
 Scan the code with the phone's camera, or open the link on the phone:
@@ -53,6 +53,17 @@ Scan the code with the phone's camera, or open the link on the phone:
 
 If a browser opens the link, it sends your planet, with the addresses of your roots, to joinzt.com.
 To avoid that, copy this text to the phone, and paste it in the app under Settings, Add Planet File:
+
+%s
+`
+
+// iosSteps has a place for the planet in base64.
+const iosSteps = `By its users' reports, the ZeroTier app for iOS takes no planet since version 1.16.0, and the link addplanet imports nothing.
+An iPhone or iPad joins through ZeroTier's own roots. To turn those on, run:
+
+  rootctl upstream set
+
+Only if the settings of your app have an entry for the planet, as in version 1.14.2, paste this text there:
 
 %s
 `
@@ -82,8 +93,12 @@ func planetInstall(ctx context.Context, e *env, system, name string) error {
 	for _, warning := range worldWarnings(w) {
 		e.note("warning: %s", warning)
 	}
-	if system == "android" || system == "ios" {
+	switch system {
+	case "android":
 		printPhoneSteps(e, raw)
+		return nil
+	case "ios":
+		e.printf(iosSteps, base64.StdEncoding.EncodeToString(raw))
 		return nil
 	}
 	device := install.Planet{World: w}

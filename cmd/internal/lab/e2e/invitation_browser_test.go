@@ -79,4 +79,6 @@ func TestInvitationInBrowser(t *testing.T) {
 	if text := b.evaluate("document.body.innerText"); strings.Contains(text, phones[0].id.Address.String()) {
 		t.Errorf("the page names another device:\n%s", text)
 	}
+	s.ctl("network", "device", "block", "home", phones[0].id.Address.String(), "--no-wait")
+	b.shows("You are in") // without a click
 }

@@ -79,7 +79,7 @@ func TestPageFollowsDevicesOfTheUpstream(t *testing.T) {
 	setPolicy("first reaches second")
 	page = l.enter(guest, "guest")
 	l.awaitPage(guest, 0, page, "the rules of the network")
-	const finding = "device guest has joined home, but reaches nothing: the policy"
+	const finding = "(guest) has joined home, but reaches nothing: the policy"
 	if audit := l.ctl("audit-log"); !isProblem(finding) || !strings.Contains(audit, finding) {
 		t.Errorf("the status or the audit log lacks the finding:\n%s", audit)
 	}

@@ -78,7 +78,7 @@ func TestInvitationPageEndsWhenTheDeviceAnswers(t *testing.T) {
 		_, page := v.try(http.MethodGet, progress, "")
 		return strings.Contains(page, "You are in") && strings.Contains(page, "as laptop.home.zt")
 	})
-	s.says("laptop has joined home, but reaches nothing: the network has no other device yet", "audit-log")
+	s.says("(laptop) has joined home, but reaches nothing: the network has no other device yet", "audit-log")
 	s.ctl("network", "device", "block", "home", "laptop")
 	v.gets(http.StatusGone, "no longer has access", "GET "+progress, "")
 }

@@ -130,7 +130,10 @@ var scenarios = map[string]scenario{
 	"upstream": {machines: []string{"fra1", "tok1"}, chapters: []chapter{
 		{"docs/upstream.md", []step{{
 			at: "sudo rootctl upstream set", do: func(r *reader) { r.install("fra1", "tok1") },
-			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; ssh root@203.0.113.2 cat /var/lib/rootd/planet >stock.planet`,
+			before: `rootctl init --start; ssh root@203.0.113.2 rootctl init --start; mkdir -p /var/lib/zerotier-one
+				ssh root@203.0.113.2 cat /var/lib/rootd/planet >/var/lib/zerotier-one/planet`,
+			// Another rootd stands in for ZeroTier's roots, so its planet needs a confirmation.
+			replace: []string{"upstream set", "upstream set --fingerprint $(sha256sum </var/lib/zerotier-one/planet | cut -c 1-32)"},
 		}}},
 		{"docs/central.md", []step{
 			{at: "sudo rootctl network adopt", not: "needs Central: TestAdoptFromCentral types it"},
@@ -163,7 +166,6 @@ var scenarios = map[string]scenario{
 		{"docs/clients.md", []step{
 			{at: "ssh root@203.0.113.1 rootctl planet install", on: "laptop", until: "The root answers"},
 			{at: "sudo zerotier-cli peers", until: "PLANET .* DIRECT"},
-			{at: "sudo rootctl planet export", on: "fra1"},
 		}},
 		{"docs/servers.md", []step{
 			{at: "sudo rootctl token create", do: func(r *reader) { r.install("ams1", "nyc1", "lon1") }, keep: `TOKEN=rootd-join-[0-9]+[.][\w-]+`},
@@ -372,7 +374,7 @@ func (r *reader) ask(names ...string) {
 	for i, d := range r.devices(len(names)) {
 		d.hello(r.T)
 		d.join(r.T, id)
-		d.confirmConfigurations(r.T)
+		d.answerChecks(r.T)
 		r.words = append(r.words, names[i], d.id.Address.String())
 	}
 }

@@ -7,6 +7,9 @@ package arrivals
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
@@ -61,6 +64,7 @@ type Options struct {
 	HasAccess func(Device) bool
 	// Report is called once for each stage in which a device has settled with a finding.
 	Report func(context.Context, *Result)
+	Logger *slog.Logger
 }
 
 // Follower follows devices. Any goroutine may use it.
@@ -145,6 +149,11 @@ func (f *Follower) Run(ctx context.Context) {
 func (f *Follower) follow(ctx context.Context, entry *followed) {
 	r, began := entry.last, time.Now() // only this goroutine writes it
 	defer f.forget(entry)
+	defer func() { // like the handler of a page, a check must not crash the root
+		if p := recover(); p != nil {
+			f.o.Logger.Error("the check of a new device has failed", "error", fmt.Sprintf("%v\n%s", p, debug.Stack()))
+		}
+	}()
 	var reported []controller.ArrivalStage
 	for time.Since(began) < followFor && f.o.HasAccess(r.Device) && f.check(ctx, &r) {
 		r.IsSettled = r.IsIn() || needsOperator(r.Stage) || time.Since(began) > patience

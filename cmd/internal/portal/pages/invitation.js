@@ -26,3 +26,12 @@ if (progress) {
   };
   setTimeout(check, 3000);
 }
+
+// A page with a cause is there to be read, so it is loaded again only when the result has changed.
+const again = document.getElementById('again');
+if (again) {
+  setInterval(async () => {
+    const answer = await fetch(again.href).catch(() => null);
+    if (answer?.ok && !(await answer.text()).includes(`data-stage="${again.dataset.stage}"`)) location.replace(again.href);
+  }, 5000);
+}
