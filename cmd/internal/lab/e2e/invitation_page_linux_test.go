@@ -30,11 +30,11 @@ func (l *moonLab) browse(c *whyClient, member int, page, form string) string {
 var nextPage = regexp.MustCompile(`/i/\w+/progress\?[^"]+`)
 
 // enter has a client use a new invitation as a phone does, and returns the page that follows it.
-func (l *moonLab) enter(c *whyClient, name string) (progress string) {
+func (l *moonLab) enter(c *whyClient, planetDir, name string) (progress string) {
 	l.Helper()
 	var invitation admin.NewInvitation
 	l.must(json.Unmarshal([]byte(l.ctl("network", "invite", "home", "-o", "json")), &invitation))
-	l.startClient(c, l.planet)
+	l.startClient(c, planetDir)
 	l.await("the form takes "+name, func() bool {
 		progress = nextPage.FindString(l.browse(c, 0, "/i/"+path.Base(invitation.Link), "name="+name+"&device="+c.address))
 		return progress != ""
@@ -49,7 +49,7 @@ func (l *moonLab) awaitPage(c *whyClient, member int, page, text string) {
 	l.Logf("figure: %q at member %d after %v", text, member+1, time.Since(began).Round(100*time.Millisecond))
 }
 
-// TestPageFollowsDevicesOfTheUpstream has real clients with a foreign planet, and asks each of three members.
+// TestPageFollowsDevicesOfTheUpstream has real clients, and asks each of three members. Only the first has the own planet.
 func TestPageFollowsDevicesOfTheUpstream(t *testing.T) {
 	t.Parallel()
 	bin, inside := buildForWhy(t)
@@ -64,9 +64,9 @@ func TestPageFollowsDevicesOfTheUpstream(t *testing.T) {
 		return strings.Contains(status, text)
 	}
 
-	page := l.enter(first, "first")
+	page := l.enter(first, filepath.Join(l.dir, "m1"), "first")
 	l.awaitPage(first, 1, page, "first device of this network")
-	page = l.enter(second, "second")
+	page = l.enter(second, l.planet, "second")
 	for member := range l.members {
 		l.awaitPage(second, member, page, "has exchanged test packets")
 	}
@@ -77,7 +77,7 @@ func TestPageFollowsDevicesOfTheUpstream(t *testing.T) {
 		l.ctl("network", "policy", "set", "home", policy, "--yes")
 	}
 	setPolicy("first reaches second")
-	page = l.enter(guest, "guest")
+	page = l.enter(guest, l.planet, "guest")
 	l.awaitPage(guest, 0, page, "the rules of the network")
 	const finding = "(guest) has joined home, but reaches nothing: the policy"
 	if audit := l.ctl("audit-log"); !isProblem(finding) || !strings.Contains(audit, finding) {
@@ -93,7 +93,7 @@ func TestPageFollowsDevicesOfTheUpstream(t *testing.T) {
 	for _, c := range l.clients[:3] {
 		c.Process.Kill()
 	}
-	l.awaitPage(late, 0, l.enter(late, "late"), "do not arrive")
+	l.awaitPage(late, 0, l.enter(late, l.planet, "late"), "do not arrive")
 	if !isProblem("does not answer now") {
 		t.Error("the status does not name the silent device")
 	}
