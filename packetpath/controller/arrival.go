@@ -37,7 +37,8 @@ type Arrival struct {
 	// is only for operators.
 	Finding string
 
-	turn int // selects the other device of the next check
+	turn           int  // selects the other device of the next check
+	needsOtherPeer bool // the other device cannot take part
 }
 
 const (
@@ -65,7 +66,7 @@ func (c *Controller) CheckArrival(ctx context.Context, id vl2.NetworkID, a vl1.A
 	}
 	next = in.arrivalWith(device, &around.online[last.turn/turnsOfPeer%len(around.online)])
 	switch {
-	case next.turn > 0: // the other device is silent
+	case next.needsOtherPeer:
 		next.turn = (last.turn/turnsOfPeer + 1) * turnsOfPeer
 	case next.Stage == ArrivalUnreached:
 		next.turn = last.turn + 1
@@ -244,7 +245,7 @@ func (r *recording) Observe(flow *why.Flow, test bool) why.Observation {
 	return *r.seen
 }
 
-// arrivalWith tests a connection. The turn of the result is 1 if the other device is silent.
+// arrivalWith tests a connection.
 func (in *inquiry) arrivalWith(device *why.Party, c *connection) Arrival {
 	q := &why.Question{Traffic: c.Traffic, Network: &in.described, Root: in.self.Address, Sender: device, Device: c.peer}
 	if c.isInbound {
@@ -256,7 +257,7 @@ func (in *inquiry) arrivalWith(device *why.Party, c *connection) Arrival {
 	finding := fmt.Sprintf("%s: see rootctl network why %s %s %s %s", d.Finding, in.entry.ID, q.Sender.Address, q.Device.Address, c.Traffic)
 	switch {
 	case world.seen == nil:
-		return Arrival{Stage: ArrivalUnreached, Finding: finding, turn: 1}
+		return Arrival{Stage: ArrivalUnreached, Finding: finding, needsOtherPeer: true}
 	case c.isInbound:
 		return pairArrival(&world.seen.Receiver, &world.seen.Sender, finding)
 	}
@@ -271,7 +272,7 @@ func pairArrival(own, peer *why.Report, finding string) Arrival {
 	case alone.Stage == ArrivalSilent, alone.Stage == ArrivalUntested:
 		return alone
 	case !peer.Seen.Has(why.Configured), peer.Untestable != "":
-		return Arrival{Stage: ArrivalUnreached, Finding: finding, turn: 1}
+		return Arrival{Stage: ArrivalUnreached, Finding: finding, needsOtherPeer: true}
 	case alone.Stage == ArrivalAddressUnused:
 		return alone
 	case own.Seen.Has(why.SendsToPeer) && !peer.Seen.Has(why.HearsPeer), peer.Seen.Has(why.SendsToPeer) && !own.Seen.Has(why.HearsPeer):
@@ -279,5 +280,5 @@ func pairArrival(own, peer *why.Report, finding string) Arrival {
 	case (own.Seen | peer.Seen).Has(why.HearsPeer):
 		return Arrival{Stage: ArrivalReached}
 	}
-	return Arrival{Stage: ArrivalUnreached, Finding: finding, turn: 1}
+	return Arrival{Stage: ArrivalUnreached, Finding: finding, needsOtherPeer: true}
 }

@@ -52,7 +52,8 @@ func (svc *Service) uses(s *network.Service, f *network.Forward) bool {
 // It adds nothing that the caller could not have set.
 func withSystemResolvers(ctx context.Context, state *fsm.State, n *network.Network, c *admin.Change) *admin.Change {
 	_, hadDNS := n.DNSService()
-	addsDNS := !hadDNS && slices.Contains(c.Set, "services") && slices.ContainsFunc(c.Services, func(s admin.NetworkService) bool { return s.DNS })
+	hasDNS := slices.ContainsFunc(c.Services, func(s admin.NetworkService) bool { return s.DNS })
+	addsDNS := !hadDNS && hasDNS && slices.Contains(c.Set, "services")
 	isChosen := len(n.Resolvers) > 0 || slices.Contains(c.Set, "resolvers") || slices.Contains(c.Set, "system_resolvers")
 	isPublic := n.Public || (slices.Contains(c.Set, "public") && c.Public)
 	if !addsDNS || isChosen || isPublic || state.Feature() < network.SplitDNSLevel {

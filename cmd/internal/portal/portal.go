@@ -108,7 +108,9 @@ func New(o Options) *Portal {
 	p.certificate = acme.New(acme.Options{
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, AddressKey: p.pinnedPrivateKey, Logger: o.Logger,
 	})
-	p.arrivals = arrivals.New(arrivals.Options{Check: o.Networks.CheckArrival, HasAccess: p.hasAccess, Report: p.reportArrival, Logger: o.Logger})
+	p.arrivals = arrivals.New(arrivals.Options{
+		Check: o.Networks.CheckArrival, HasAccess: p.hasAccess, Report: p.reportArrival, Logger: o.Logger,
+	})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)
 	o.Networks.Admin().SetMoves(admission.MoveOf)

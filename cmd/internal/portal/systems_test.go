@@ -28,7 +28,7 @@ func TestSystemOfABrowser(t *testing.T) {
 
 func TestEachSystemHasOnlyItsSteps(t *testing.T) {
 	steps := &invitationSteps{Shell: "the-shell-line", PowerShell: "the-powershell-line"}
-	steps.phoneSteps = &phoneSteps{Systems: systems, HasUpstream: true, Networks: []joinedNetwork{{namedNetwork{1, "home"}, joinLink(1), dnsNone}}}
+	steps.phoneSteps = &phoneSteps{Systems: systems, HasUpstream: true, Networks: []joinedNetwork{{DNS: dnsNone}}}
 	const form = `name="device"`
 	wanted := map[string]string{"windows": steps.PowerShell, "macos": steps.Shell, "linux": steps.Shell, "ios": form, "android": form}
 	for _, steps.System = range systems {

@@ -30,7 +30,8 @@ func (o *serviceOptions) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&o.to, "to", nil, "[PORT=]ADDRESS:PORT[/tcp|/udp][@SERVER]: where servers reach the service; can be repeated")
 	f.BoolVar(&o.dns, "dns", false, "answer DNS queries about the network")
-	f.StringArrayVar(&o.resolvers, "resolver", nil, "[SUFFIX=]ADDRESS: DNS server for all other names or for a suffix, \"system\" or \"off\"; can be repeated")
+	f.StringArrayVar(&o.resolvers, "resolver", nil,
+		"[SUFFIX=]ADDRESS: DNS server for all other names or for a suffix, \"system\" or \"off\"; can be repeated")
 	f.BoolVar(&o.sharedDomain, "shared-domain", false, "ask the resolver for the names in the network's domain that the network does not have")
 	f.StringArrayVar(&o.addresses, "address", nil, "address of the service in the network (default: a free one); can be repeated")
 	f.StringArrayVar(&o.tags, "tag", nil, "NAME=VALUE: a tag of the rules, for all services of the network; can be repeated")

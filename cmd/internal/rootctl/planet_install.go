@@ -58,7 +58,8 @@ To avoid that, copy this text to the phone, and paste it in the app under Settin
 `
 
 // iosSteps has a place for the planet in base64.
-const iosSteps = `By its users' reports, the ZeroTier app for iOS takes no planet since version 1.16.0, and the link addplanet imports nothing.
+const iosSteps = `By its users' reports, the ZeroTier app for iOS takes no planet since version 1.16.0.
+The link addplanet imports nothing there.
 An iPhone or iPad joins through ZeroTier's own roots. To turn those on, run:
 
   rootctl upstream set

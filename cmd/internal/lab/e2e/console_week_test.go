@@ -203,7 +203,7 @@ func TestWeekInBrowser(t *testing.T) {
 		b.click(`main a[href="/invitations"]`)
 		b.do(chromedp.SendKeys("input[name=note]", "Visitor on Monday"))
 		b.enter("for", "1 day")
-		b.shows("Access ends after 1 day")
+		b.shows("Access ends after 1 day", "An iPhone or iPad cannot use this invitation yet", "run rootctl upstream set")
 	})
 	b.inspect("invited")
 	link := b.evaluate(`document.querySelector(".qr + pre").textContent`)

@@ -30,7 +30,8 @@ func (b *tab) openAs(system, link, name, steps, appLinks string) {
 	if got := b.evaluate(`[...document.querySelectorAll("h2")].map(h => h.innerText.split(" ")[0]).join(" ")`); got != steps {
 		b.Errorf("%s, %s: the steps begin with %q, want %q", system, name, got, steps)
 	}
-	const listLinks = `[...document.links].filter(a => a.host == "joinzt.com").map(a => a.pathname + (new URL(a).searchParams.get("nwid") ?? ""))`
+	const listLinks = `[...document.links].filter(a => a.host == "joinzt.com")
+		.map(a => a.pathname + (new URL(a).searchParams.get("nwid") ?? ""))`
 	if got := b.evaluate(listLinks + `.join(" ")`); got != appLinks {
 		b.Errorf("%s, %s: the links into the app are %q, want %q", system, name, got, appLinks)
 	}

@@ -125,14 +125,15 @@ func TestInviteTellsOfPhones(t *testing.T) {
 	v.gets(http.StatusGone, "used up", "POST "+at+"/redeem", deviceForm(all[1], "planet", hex.EncodeToString(planet)))
 	setUpstream("is not at hand", false)
 	v.gets(http.StatusOK, "is in", "POST "+at+"/redeem", deviceForm(all[0], "planet", hex.EncodeToString(planet)))
-	if next, _ := s.invite(); next.IPhone.Works || next.IPhone.Command != "rootctl upstream set" || strings.Contains(next.IPhone.Text, "first") {
+	next, _ := s.invite()
+	if next.IPhone.Works || next.IPhone.Command != "rootctl upstream set" || strings.Contains(next.IPhone.Text, "first") {
 		t.Errorf("with a planet at hand: %+v", next.IPhone)
 	}
 	refusal := setUpstream(fmt.Sprintf("invitation %s, run for device %s from 127.0.0.1", invitation.ID, all[0].id.Address), false)
 	s.says("none", "upstream", "status")
 	setUpstream("answers", true, "--fingerprint", regexp.MustCompile(`--fingerprint (\w+)`).FindStringSubmatch(refusal)[1])
 	setUpstream("answers", true)
-	if next, _ := s.invite(); !next.IPhone.Works || next.IPhone.Command != "" {
+	if next, _ = s.invite(); !next.IPhone.Works || next.IPhone.Command != "" {
 		t.Errorf("with an upstream: %+v", next.IPhone)
 	}
 
