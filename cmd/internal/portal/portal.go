@@ -1,6 +1,7 @@
 package portal
 
 import (
+	"context"
 	"crypto"
 	"crypto/tls"
 	"log/slog"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/rootd/rootd/cmd/internal/admission"
 	"github.com/rootd/rootd/cmd/internal/portal/acme"
+	"github.com/rootd/rootd/cmd/internal/portal/arrivals"
 	"github.com/rootd/rootd/cmd/internal/records"
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/cluster"
@@ -36,6 +38,8 @@ type Options struct {
 	IsGone func(netip.Addr) bool
 	// ForeignRoots returns the roots through which untouched devices can join, if any.
 	ForeignRoots func() []vl1.Address
+	// NoteFormerPlanet takes the planet that an install command has replaced. It may be nil.
+	NoteFormerPlanet func(ctx context.Context, f *records.FormerPlanet, isNewUse bool) error
 	// RelayMoon returns the moon that those devices should orbit, or nil.
 	RelayMoon func() *vl1.World
 	// Certificate is the operator's own for the name of the pages. It may be nil.
@@ -70,7 +74,7 @@ type Portal struct {
 	checking sync.Mutex // held during a fetch, so that callers share it
 	reach    atomic.Pointer[reach]
 
-	follows atomic.Int32 // see [mostFollows]
+	arrivals *arrivals.Follower
 
 	// Guesses counts the requests with a wrong secret.
 	Guesses atomic.Uint64
@@ -103,6 +107,9 @@ func New(o Options) *Portal {
 	})
 	p.certificate = acme.New(acme.Options{
 		Cluster: c, Key: p.key, Wanted: p.wantedCertificate, AddressKey: p.pinnedPrivateKey, Logger: o.Logger,
+	})
+	p.arrivals = arrivals.New(arrivals.Options{
+		Check: o.Networks.CheckArrival, HasAccess: p.hasAccess, Report: p.reportArrival, Logger: o.Logger,
 	})
 	p.routes = p.newRoutes()
 	o.Networks.SetSignIn(p.Admission.SignInPage)

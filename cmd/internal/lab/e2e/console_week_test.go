@@ -38,14 +38,19 @@ type tab struct {
 // openTab returns a tab that has opened a login link of the console, and can inspect pages.
 func openTab(t *testing.T, link string) *tab {
 	t.Helper()
+	b := newInspectingTab(t)
+	b.base, _, _ = strings.Cut(link, "/login")
+	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
+	return b
+}
+
+func newInspectingTab(t *testing.T, options ...chromedp.ExecAllocatorOption) *tab {
+	t.Helper()
 	axe, err := os.ReadFile(filepath.Join(installFromNPM(t, axePackage), "node_modules/axe-core/axe.min.js"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &tab{T: t, ctx: startBrowser(t), axe: string(axe)}
-	b.base, _, _ = strings.Cut(link, "/login")
-	b.do(chromedp.EmulateViewport(1200, 700), chromedp.Navigate(link))
-	return b
+	return &tab{T: t, ctx: startBrowser(t, options...), axe: string(axe)}
 }
 
 func (b *tab) do(steps ...chromedp.Action[chromedp.Void]) {
@@ -198,7 +203,7 @@ func TestWeekInBrowser(t *testing.T) {
 		b.click(`main a[href="/invitations"]`)
 		b.do(chromedp.SendKeys("input[name=note]", "Visitor on Monday"))
 		b.enter("for", "1 day")
-		b.shows("Access ends after 1 day")
+		b.shows("Access ends after 1 day", "An iPhone or iPad cannot use this invitation yet", "run rootctl upstream set")
 	})
 	b.inspect("invited")
 	link := b.evaluate(`document.querySelector(".qr + pre").textContent`)

@@ -2,7 +2,7 @@
 'use strict';
 
 // An iPad calls itself a Mac.
-if (!location.search && document.querySelector('.systems [aria-current]')?.search === '?for=macos' && navigator.maxTouchPoints > 1) {
+if (!location.search && location.pathname !== '/signin/phone' && document.querySelector('.systems [aria-current]')?.search === '?for=macos' && navigator.maxTouchPoints > 1) {
   location.replace('?for=ios');
 }
 
@@ -25,4 +25,13 @@ if (progress) {
     else setTimeout(check, 3000);
   };
   setTimeout(check, 3000);
+}
+
+// A page with a cause is there to be read, so it is loaded again only when the result has changed.
+const again = document.getElementById('again');
+if (again) {
+  setInterval(async () => {
+    const answer = await fetch(again.href).catch(() => null);
+    if (answer?.ok && !(await answer.text()).includes(`data-stage="${again.dataset.stage}"`)) location.replace(again.href);
+  }, 5000);
 }
