@@ -149,7 +149,7 @@ func (w *worker) foreignIdentity(computer, a vl1.Address) (vl1.Identity, bool) {
 // seekPhones follows a MULTICAST_GATHER of a computer. Its next packets may go to another root, which does not know the phone.
 func (w *worker) seekPhones(computer vl1.Address, p vl1.Packet) {
 	u, j := w.joiner()
-	if j == nil || w.Budget != core.Unlimited {
+	if j == nil {
 		return
 	}
 	if g, err := vl1.DecodeMulticastGather(p); err == nil && g.Group.ResolvesAddress() {

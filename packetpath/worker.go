@@ -340,7 +340,7 @@ func (w *worker) verb(s *session.Session, at *session.Path, p vl1.Packet, from s
 	case vl1.VerbMulticastLike:
 		w.groups.Like(s.ID.Address, p)
 	case vl1.VerbMulticastGather:
-		if w.groups.Gather(s, p, from) {
+		if w.groups.Gather(s, p, from) && at != nil && at.Confirmed.Load() {
 			w.seekPhones(s.ID.Address, p)
 		}
 	case vl1.VerbNetworkConfigRequest:
