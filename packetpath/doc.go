@@ -18,6 +18,7 @@
 //	access.go        devices that may not use the root      questions.go     questions of other roots
 //	capacity.go      keeps room for own devices             prefetch.go      loads the sessions of a batch
 //	introductions.go RENDEZVOUS, and partners               queues.go        packets that wait for newcomers.go
+//	                                                        crossplanet.go   relays between the two planets
 //
 // It keeps its sessions, and watches its surroundings:
 //

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rootd/rootd/cmd/internal/portal/arrivals"
 	"github.com/rootd/rootd/packetpath/controller"
 	"github.com/rootd/rootd/transport/admin"
 	"github.com/rootd/rootd/transport/vl1"
@@ -107,7 +106,7 @@ func TestEachStageHasItsPage(t *testing.T) {
 		controller.ArrivalAlone: "first device", controller.ArrivalAnswers: "was not tested", controller.ArrivalUntested: "cannot test",
 		controller.ArrivalReached: "has exchanged test packets",
 	} {
-		data := progress{Result: arrivals.Result{Stage: stage, Finding: "the name of another device", IsSettled: true}, Authorized: true}
+		data := progress{Stage: stage, Finding: "the name of another device", IsSettled: true, Authorized: true}
 		page := render(t, map[bool]string{true: "arrived.html", false: "progress.html"}[data.IsIn()], data)
 		if !strings.Contains(page, want) || strings.Contains(page, data.Finding) {
 			t.Errorf("%s: want %q, and not the finding:\n%s", stage, want, page)

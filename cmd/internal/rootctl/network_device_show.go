@@ -31,10 +31,12 @@ func newDeviceShow(e *env) *cobra.Command {
 			}
 			shown := shownDevice{*d, append([]admin.Reason{}, n.Reasons(d)...)}
 			return e.print(shown, nil, func() {
-				fields := []string{"address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
+				fields := []string{
+					"address", d.Address.String(), "name", d.Name, "state", withClones(deviceState(d), d.CloneSources), "IPs", ipsOf(d),
 					"DNS name", d.DNSNameText(), "owner", d.Owner, "ends", accessEnd(d), "last seen", e.lastSeen(d), "version", d.Version,
 					"system", d.System, "public IP", publicIP(d), "gateway", gatewayMark(d), "watch", watchText(d), "note", d.Note,
-					"shared", joined(d.SharedAddresses, " "), "planet", devicePlanet(d)}
+					"shared", joined(d.SharedAddresses, " "), "planet", devicePlanet(d),
+				}
 				e.fields(append(fields, e.pairFields(cmd.Context(), n, d)...)...)
 				if len(shown.Reasons) == 0 {
 					return

@@ -108,6 +108,7 @@ var scenarios = map[string]scenario{
 			},
 		}},
 		{"docs/certificates.md", []step{
+			{at: "sudo rootctl network certificate on", before: "rootctl network service set home dns --shared-domain=false"},
 			{at: "sudo rootctl network certificate show", fails: true}, // nothing is delegated here
 			{at: "sudo rootctl network certificate show", fails: true},
 			{

@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,6 +23,7 @@ import (
 	"github.com/rootd/rootd/scripts/testenv"
 	"github.com/rootd/rootd/transport/vl1"
 	"github.com/rootd/rootd/transport/vl2"
+	"github.com/rootd/rootd/transport/wait"
 )
 
 // phonesVariable lists the programs of the phones. A build for ARM takes a new identity only every 10 s. Without the variable, the phones
@@ -144,9 +146,13 @@ func (l *phoneLab) firstPing(from *whyClient, ip string) time.Duration {
 	return limit
 }
 
-// measure records the time of a first ping. Only an idle machine can judge it by its goal.
+// measure records the time until the first ping.
 func (l *phoneLab) measure(what string, goal time.Duration, from, to *whyClient, since time.Time) {
-	took := time.Since(since) + l.firstPing(from, to.ip)
+	l.record(what, time.Since(since)+l.firstPing(from, to.ip), goal, from, to)
+}
+
+// record judges a time by its goal. A busy machine gets one more turn of the phone.
+func (l *phoneLab) record(what string, took, goal time.Duration, from, to *whyClient) {
 	if os.Getenv("ROOTD_IDLE_MACHINE") == "" {
 		goal += identityPause
 	}
@@ -260,7 +266,7 @@ func TestPhonesComeBack(t *testing.T) {
 			l.keepPinging(from, to, 30*time.Second)
 		})
 	}
-	after("0 the first contact", time.Now())
+	after("the first contact", time.Now())
 	for i := 0; i < pairs; i += 2 {
 		l.await("ordinary NATs give a direct path", func() bool { return l.isUnrelayed(l.phones[i], l.computers[i]) })
 	}
@@ -269,25 +275,40 @@ func TestPhonesComeBack(t *testing.T) {
 	for _, phone := range l.phones {
 		l.must(phone.Router.Renumber(t.Context()))
 	}
-	after("1 a new address", began)
+	after("a new address", began)
 
-	l.ctl("restart", "--settle", "2s", "--force", "--yes")
-	after("2 an upgrade", time.Now())
+	upgrading, upgraded := context.WithCancel(t.Context())
+	var pinging sync.WaitGroup
+	pinging.Go(func() {
+		l.eachPhone(func(i int, _ *whyClient) {
+			from, to := ends(i)
+			var longest time.Duration
+			for wait.For(upgrading, 200*time.Millisecond) {
+				longest = max(longest, l.firstPing(from, to.ip))
+			}
+			l.record("during an upgrade", longest, backWithin, from, to)
+		})
+	})
+	_, err := l.ctlAt(0, "restart", "--settle", "2s", "--force", "--yes")
+	upgraded()
+	pinging.Wait()
+	l.must(err)
+	after("after an upgrade", time.Now())
 
-	l.eachPhone(func(i int, phone *whyClient) {
+	l.eachPhone(func(_ int, phone *whyClient) {
 		phone.Process.Kill()
 		l.must(os.RemoveAll(filepath.Join(phone.Dir, "peers.d")))
 		startNode(t, &phone.Node, l.planet, zerotier.Home{})
 	})
-	after("3 a restart without the cache", time.Now())
+	after("a restart without the cache", time.Now())
 
 	l.sleepPhones(5 * time.Minute)
-	after("4 a sleep of five minutes", time.Now())
+	after("a sleep of five minutes", time.Now())
 
 	l.await("the phones are at their nearest server", func() bool { return strings.Count(l.ctl("upstream", "devices"), " m3 ") == pairs })
-	after("5 nothing", time.Now())
+	after("without a change", time.Now())
 	l.must(l.members[2].Signal(syscall.SIGKILL))
-	after("6 the death of the phone's server", time.Now())
+	after("the death of the phone's server", time.Now())
 }
 
 // isUnrelayed reports whether pings pass that no member relays.
@@ -315,7 +336,7 @@ func (l *phoneLab) sleepPhones(d time.Duration) {
 		}
 	}
 	set(true, syscall.SIGSTOP)
-	time.Sleep(d)
+	wait.For(l.Context(), d) // the length of the fault
 	set(false, syscall.SIGCONT)
 }
 
@@ -332,7 +353,8 @@ func TestPhonesReachAllOfANetwork(t *testing.T) {
 	reaches := func(what string, from *whyClient, ip string) {
 		t.Helper()
 		took := l.firstPing(from, ip)
-		if t.Logf("figure: %s after %v", what, took.Round(100*time.Millisecond)); took > 2*identityPause+firstPingWithin {
+		t.Logf("figure: %s after %v", what, took.Round(100*time.Millisecond))
+		if took > 2*identityPause+firstPingWithin {
 			t.Errorf("%s does not reach %s", from.name, what)
 		}
 	}
