@@ -377,6 +377,12 @@ func TestPhonesReachAllOfANetwork(t *testing.T) {
 	l.ctl("network", "set", "home", "--add-route", "192.168.77.0/24 through "+gateway.address, "--yes")
 	reaches("a host behind a gateway", l.phones[2], "192.168.77.5")
 
+	exit := l.computers[2]
+	l.sh(exit.Machine, "ip address add 46.0.0.5/32 dev lo") // the internet of the lab has no such site
+	l.cli(l.phones[2], "set "+l.network+" allowDefault=1")
+	l.ctl("network", "set", "home", "--add-route", "internet through "+exit.address, "--yes")
+	reaches("a host behind an exit node", l.phones[2], "46.0.0.5")
+
 	l.ctl("network", "set", "home", "--add-assign", "rfc4193")
 	id, err := vl2.ParseNetworkID(l.network)
 	l.must(err)
