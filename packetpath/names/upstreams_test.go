@@ -157,7 +157,9 @@ func TestLoopsEndAtOnce(t *testing.T) {
 				GatewayRoutes: []network.GatewayRoute{{Target: netip.MustParsePrefix("192.168.7.0/24"), Through: []vl1.Address{2}}},
 			}, "laptop", "pi", "other")
 			var asked atomic.Int32
+			isSet := make(chan struct{}) // the resolver calls back, and the race detector sees no order in a socket
 			c.names.SetResolvers(routed{to: resolver(t, func(w dns.ResponseWriter, q *dns.Msg) {
+				<-isSet
 				if q.Question[0].Name == "www.example.com." {
 					outside(w, q)
 					return
@@ -172,6 +174,7 @@ func TestLoopsEndAtOnce(t *testing.T) {
 				r.Id = q.Id
 				_ = w.WriteMsg(r)
 			})})
+			close(isSet)
 			c.expectAnswers(z, []answerCase{{"unknown.example.com.", dns.TypeA, "NXDOMAIN"}, {"example.org.", dns.TypeA, "REFUSED"}})
 			if n := asked.Load(); n > 2*minAttempts {
 				t.Errorf("the resolver got %d queries", n)
