@@ -49,7 +49,7 @@ func TestRequestsLeaveLargeNetworksToTheBackground(t *testing.T) {
 		}
 		set.Store(before)
 		go f.run(t.Context(), set.Load)
-		time.Sleep(2 * wait.Rest)
+		time.Sleep(2*wait.Rest + wait.Rest/2) // between two ticks, or the loop and the test would run at the same moment
 		expect("after the start", 2, "pc-7")
 		set.Store(renamed)
 		time.Sleep(2 * wait.Rest)
