@@ -207,7 +207,7 @@ func (h *history) judge(s *step, before, now *observation) error {
 		}
 	}
 	for _, a := range slices.Sorted(maps.Keys(now.devices)) {
-		err := cmp.Or(h.judgeAdmission(s, a, before, now), h.judgeRole(s, a, before, now), judgeReferences(s, a, before, now),
+		err := cmp.Or(h.judgeAdmission(s, a, before, now), h.judgeRole(s, a, before, now), h.judgeReferences(s, a, before, now),
 			h.judgeFlag(s, a, before, now), h.judgeOwner(s, a, before, now))
 		if err != nil {
 			return fmt.Errorf("device %s: %w", a, err)
@@ -345,10 +345,13 @@ func (h *history) judgeRole(s *step, a vl1.Address, before, now *observation) er
 	return nil
 }
 
-func judgeReferences(s *step, a vl1.Address, before, now *observation) error {
+func (h *history) judgeReferences(s *step, a vl1.Address, before, now *observation) error {
 	was, is := cmp.Or(before.devices[a], new(network.Device)), now.devices[a]
 	isFromEarlier := s.way == guard.Restore || s.way == guard.File
-	if slices.Contains(is.Addresses, routerIP) && !slices.Contains(was.Addresses, routerIP) && !s.routes && !isFromEarlier {
+	// The log alone admits a device to a public network, and must assign its address as the members of that level do.
+	sparesNoAddress := s.by == publicWay && h.level < network.EndedLevel
+	hasGotRouter := slices.Contains(is.Addresses, routerIP) && !slices.Contains(was.Addresses, routerIP)
+	if hasGotRouter && !s.routes && !isFromEarlier && !sparesNoAddress {
 		return errors.New("it has got the address of the router by chance")
 	}
 	isUnattended := s.way == guard.Invitation || s.way == guard.SignIn

@@ -208,14 +208,16 @@ func (h *history) unblockDevice(a vl1.Address) *step {
 // blockByMistake blocks a device that is in, and unblocks it at once.
 func (h *history) blockByMistake() *step {
 	a := h.anyDevice()
-	if was := h.stored(a); !was.Authorized || h.level < network.BlockLevel || h.ended.people[was.Owner] {
+	was := h.stored(a)
+	if !was.Authorized || h.level < network.BlockLevel || h.ended.people[was.Owner] {
 		return &step{what: "nothing"}
 	}
 	if s := h.blockDevice(a); s.err != nil {
 		return s
 	}
 	s := h.unblockDevice(a)
-	s.what, s.changesNothing = "block and "+s.what, true
+	s.what = "block and " + s.what
+	s.changesNothing = len(was.Addresses) > 0 // a device that has found the pool used up takes an address if it can get one now
 	return s
 }
 
