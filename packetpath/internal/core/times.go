@@ -21,6 +21,7 @@ const (
 	MaintainTick  = 100 * time.Millisecond
 	ShardsPerTick = 5                                      // each session is visited every 256/5 ticks, about 5 s
 	VisitEvery    = session.Shards*100/ShardsPerTick + 100 // ms
-	// RestingSessions is so small that the limits of one tick are enough for the visits of a second.
-	RestingSessions = 128
 )
+
+// RestingSessions is so small that the limits of one tick are enough for the visits of a second. Only a replay changes it.
+var RestingSessions = 128

@@ -7,10 +7,10 @@ var unscaled = termsOf
 // Scale multiplies the rates of all jobs of all pacers by a share. So in a replay, a part of a core with a part of the devices acts as a
 // whole core does with all of them.
 func Scale(share float64) {
-	const largestStep = 32 // the probes of one measurement are taken together
+	const probesAtOnce = 32 // those of one measurement are taken together
 	for j, t := range unscaled {
-		t.usual, t.highest = share*t.usual, share*t.highest
-		t.burst = min(t.burst, max(largestStep, share*t.burst))
+		t.usual, t.highest, t.burst = share*t.usual, share*t.highest, share*t.burst
 		termsOf[j] = t
 	}
+	termsOf[Probes].burst = max(termsOf[Probes].burst, probesAtOnce)
 }

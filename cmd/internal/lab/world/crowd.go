@@ -133,9 +133,15 @@ func (f *twoRoots) admit(index int, ids []*vl1.SecretIdentity) {
 	}
 }
 
+// The shortest times within which a crowd starts. The timers of its clients stay as far apart as their starts were.
+const (
+	oneClientTick = 5 * time.Second
+	// allClientTimers spreads the requests for configurations and the regular HELLOs, too.
+	allClientTimers = 4 * time.Minute
+)
+
 // startGradually returns at once, with the time within which all clients start.
-func (f *twoRoots) startGradually(all []*homes.Home) (ramp time.Duration) {
-	const shortest = 5 * time.Second // the period of a client's timer
+func (f *twoRoots) startGradually(all []*homes.Home, shortest time.Duration) (ramp time.Duration) {
 	ramp = max(shortest, time.Duration(len(all))*time.Second/arrivalsEachSecond)
 	random := rand.New(rand.NewPCG(f.seed, 9))
 	for _, h := range all {

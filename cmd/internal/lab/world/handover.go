@@ -135,6 +135,7 @@ func (p *inProcess) Start(string, []handover.Shared) (*handover.Successor, error
 	here, there := net.Pipe()
 	next := h.newIncarnation()
 	next.inherited, next.simulation.Predecessor = p.l.shared.duplicate(), handover.NewChannel(there)
+	next.inheritedSessions = p.l.Root.Stats().Sessions
 	h.w.ending.Go(func() {
 		if err := h.run(next, time.Hour); err != nil {
 			h.w.Errorf("the successor at %s did not start: %v", h.name, err)

@@ -69,6 +69,8 @@ type incarnation struct {
 	inherited *shared // the sockets of the incarnation that this one replaces; nil: none
 	shared    shared  // for the one that replaces this one
 
+	inheritedSessions int // they come with their keys, and so cost no key agreement
+
 	mu    sync.Mutex // guards the following
 	dead  bool
 	socks []udp.Conn

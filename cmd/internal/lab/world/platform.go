@@ -63,9 +63,13 @@ func (h *host) usage() cluster.Usage {
 func (l *incarnation) chargeWork(ctx context.Context) {
 	var sessions int
 	var configurations uint64
+	withKeys := l.inheritedSessions // that are still to come
 	for every := time.Millisecond; wait.For(ctx, every); {
 		n, c := l.Root.Stats().Sessions, l.Networks.Stats()
-		work := time.Duration(max(0, n-sessions))*cores.Session + time.Duration(c.Answered+c.Pushed-configurations)*cores.Configuration
+		added := max(0, n-sessions)
+		inherited := min(added, withKeys)
+		withKeys -= inherited
+		work := time.Duration(added-inherited)*cores.Session + time.Duration(c.Answered+c.Pushed-configurations)*cores.Configuration
 		l.host.cores.Spend(work)
 		sessions, configurations = n, c.Answered+c.Pushed
 		every = 10 * time.Millisecond

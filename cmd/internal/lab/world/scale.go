@@ -99,7 +99,11 @@ func (r *scaleRun) startCrowd() {
 
 	inNetworks, _ := networksOfCrowd(&r.scenario)
 	r.printf("%d devices, %.0f %% of them in networks; %g cores for each member", len(r.crowd), 100*inNetworks, r.cores)
-	r.ramp = r.startGradually(r.crowd)
+	shortestRamp := oneClientTick
+	if r.scenario.HalfCores { // it stands for a crowd that the members would take minutes to admit
+		shortestRamp = allClientTimers
+	}
+	r.ramp = r.startGradually(r.crowd, shortestRamp)
 	lastStart := time.Now().Add(r.ramp)
 	ctx, cancel := context.WithCancel(r.Context())
 	r.closers = append(r.closers, cancel)
@@ -127,9 +131,19 @@ func (r *scaleRun) startCrowd() {
 		busiest = r.mesh.start(ctx, datagrams)
 	}
 	if r.scenario.HalfCores {
-		r.setCores(busiest) // docs/scaling.md asks for twice as many
-		r.printf("from now on, each member has %.4f cores", r.cores)
+		r.halveCores(busiest)
 	}
+}
+
+// halveCores leaves each member the cores that the busiest one uses. docs/scaling.md asks for twice as many. The members then count as
+// large ones, whose devices have other successors. So the standbys follow first: a cluster of that size would have had them all along.
+func (r *scaleRun) halveCores(busiest float64) {
+	const standbysFollowIn = 4 * time.Minute
+	replayOnly.scalePace(min(1, busiest))
+	time.Sleep(standbysFollowIn)
+	_, busiest = r.measureMinute()
+	r.setCores(busiest)
+	r.printf("from now on, each member has %.4f cores", r.cores)
 }
 
 // measureMinute returns the datagrams between members, and the cores that the busiest member has used.

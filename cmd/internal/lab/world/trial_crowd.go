@@ -42,7 +42,7 @@ func (tr *trial) startCrowd() {
 	if c == nil {
 		return
 	}
-	ramp := tr.fleet.startGradually(c.homes)
+	ramp := tr.fleet.startGradually(c.homes, oneClientTick)
 	c.service = watchService(tr.ctx, tr.fleet.world, c.homes)
 	if !(testenv.Waiter{Limit: ramp + patience, Pause: tick}).Poll(func() bool { return tr.census() == 0 }) {
 		tr.fleet.Fatalf("after %v, %d devices of the crowd are not served", ramp+patience, tr.census())
