@@ -84,15 +84,10 @@ func (w *worker) introduceAcross(source, dest vl1.Address, at table.MemberID, fr
 	w.repairs.Meet(s, dest)
 	for _, p := range [2]*session.Path{session.Live(&s.V4, w.Now), session.Live(&s.V6, w.Now)} {
 		if p != nil && !p.TCP {
-			w.notifyIntroduce(at, core.IntroduceBack, dest, source, p.Addr)
+			w.Notify(at, core.KindIntroduce, appendIntroduce(w.Message[:0], core.IntroduceBack, dest, source, p.Addr))
 		}
 	}
 	w.Inc(Introductions)
-}
-
-func (w *worker) notifyIntroduce(member table.MemberID, flags byte, to, about vl1.Address, where netip.AddrPort) {
-	var space [32]byte
-	w.Notify(member, core.KindIntroduce, appendIntroduce(space[:0], flags, to, about, where))
 }
 
 func appendIntroduce(b []byte, flags byte, to, about vl1.Address, where netip.AddrPort) []byte {
@@ -121,7 +116,7 @@ func (w *worker) introducedByMember(from table.MemberID, b []byte) {
 	s.AddPartner(about)
 	w.Pairs.PutOff(to, about, w.Now, w.Limits.IntroductionInterval.Milliseconds(), introductionTakes)
 	if b[0]&core.IntroduceBack != 0 {
-		w.notifyIntroduce(from, 0, about, to, p.Addr)
+		w.NotifySoon(from, core.KindIntroduce, appendIntroduce(w.Message[:0], 0, about, to, p.Addr))
 	}
 }
 

@@ -122,6 +122,7 @@ type Link struct {
 	ports   []udp.Conn                 // the sockets that send, one for each address family
 	members atomic.Pointer[memberList] // replaced by SetMembers
 	keys    keyring
+	late    lateSender
 
 	// mu guards members, their sessions and streams, and the flags. path.mu and queue.mu may be taken while it is held.
 	mu                  sync.Mutex

@@ -54,6 +54,7 @@ type member struct {
 	witnessed atomic.Int64            // link's clock when another member last heard it; 0: none has said so
 	deaf      atomic.Bool             // see [Link.IsDeaf]
 	relayed   atomic.Bool             // a packet was relayed to it since the last turn
+	lingering lingering
 
 	// These belong to the maintenance loop.
 	attention                  attention
@@ -108,6 +109,7 @@ func (l *Link) SetMembers(members []Member) error {
 		if entry == nil {
 			entry = &member{link: l, id: m.ID}
 			entry.udpUnsure.Store(true)
+			entry.prepareLingering()
 		}
 		entry.name.Store(new(cmp.Or(m.Name, strconv.Itoa(int(m.ID)))))
 		entry.setPaths(m.Endpoints)

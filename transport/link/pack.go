@@ -3,7 +3,7 @@ package link
 import "encoding/binary"
 
 // A datagram costs both members far more than its bytes. So the short packets and notifications that a batch has for one member share a
-// datagram. None waits for that: a datagram stays open only until its batch leaves.
+// datagram. None waits for that: a datagram stays open only until its batch leaves. linger.go has the exception.
 
 // packedEnd is where the content of a packed datagram ends at the latest. It then fits the packet that every path carries.
 const packedEnd = minSize - (40 + 8) - tagLen

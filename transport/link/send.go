@@ -78,6 +78,7 @@ func (s *Sender) Send(member uint16, peer uint64, payload []byte) error {
 		return err
 	}
 	add(&s.counters.Relayed, 1)
+	s.takeAlong(m)
 	return nil
 }
 

@@ -19,6 +19,11 @@ type LinkSender interface {
 	Flush()
 }
 
+// lingeringSender is a [LinkSender] that can keep a message for some milliseconds, to send it together with a packet.
+type lingeringSender interface {
+	NotifySoon(member uint16, kind byte, body []byte) error
+}
+
 // Messages between members. Addresses have 5 bytes, and endpoints have 7 or 19, encoded as in VL1. A family is one byte, 4 or 6.
 //
 //	introduce  flags 1 (1: introduce back, 2, from feature level 7: about has roamed) | to 5 | about 5 | endpoint of about
@@ -102,6 +107,9 @@ const BundleLevel = 7
 // LatestKindsLevel is the first feature level whose members read [KindStandbyLongPause], [KindTurned], [KindHelloAge] and [KindCall].
 const LatestKindsLevel = 8
 
+// introduceLen is the length of a [KindIntroduce] with an IPv6 endpoint.
+const introduceLen = 1 + 2*vl1.AddressLen + 19
+
 // Flags of [KindIntroduce].
 const (
 	IntroduceBack   = 1
@@ -111,6 +119,15 @@ const (
 // Notify sends a message to another member. It may get lost.
 func (w *Worker) Notify(member table.MemberID, kind byte, body []byte) {
 	if w.Link == nil || w.Link.Notify(uint16(member), kind, body) != nil {
+		w.Inc(stats.LinkFailed)
+	}
+}
+
+// NotifySoon is [Worker.Notify] for a frequent message that can wait for some milliseconds.
+func (w *Worker) NotifySoon(member table.MemberID, kind byte, body []byte) {
+	if w.lingering == nil {
+		w.Notify(member, kind, body)
+	} else if w.lingering.NotifySoon(uint16(member), kind, body) != nil {
 		w.Inc(stats.LinkFailed)
 	}
 }

@@ -36,8 +36,9 @@ type Worker struct {
 
 	Link    LinkSender // nil: the root has no other members
 	Random  *mathrand.ChaCha8
-	Message [nat.MessageLen]byte // space for a message about a peer
+	Message [max(nat.MessageLen, introduceLen)]byte // space for a message about a peer
 
+	lingering    lingeringSender                                  // Link, if it is one
 	longMessage  [(2 + session.MaxPartners) * vl1.AddressLen]byte // the same, up to a list of partners
 	out          []outbox                                         // one for each listen address, and one for TCP
 	arena        []byte                                           // packets built since the last flush
@@ -62,6 +63,7 @@ func (r *Shared) NewWorker(group int) *Worker {
 	}
 	if r.NewLink != nil {
 		w.Link = r.NewLink()
+		w.lingering, _ = w.Link.(lingeringSender)
 	}
 
 	r.counting.Lock()
