@@ -357,6 +357,74 @@ func TestPinsRemoveTheDeadPathWhateverThePriority(t *testing.T) {
 	})
 }
 
+// pins answers all packets until none comes for a while, and returns the endpoints that redirects have named.
+func (c *client) pins() (named []netip.AddrPort) {
+	for p := c.next(); p != nil; p = c.next() {
+		if p.Verb() != vl1.VerbPushDirectPaths {
+			continue
+		}
+		paths, _ := vl1.DecodePushDirectPaths(p, nil)
+		for _, path := range paths {
+			named = append(named, path.Endpoint)
+		}
+	}
+	return named
+}
+
+// The calls of the other devices take ten seconds.
+func TestADeviceThatHasArrivedIsPinnedBeforeMoreAreCalled(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		l.rescuers()
+		l.Apply(&fsm.Set{Key: "rescue_rate", Value: "10"})
+		c := l.clientAt(0, 1, "192.0.2.7:40000")
+		var others fsm.Changes
+		for i := range byte(100) {
+			at := netip.AddrPortFrom(netip.AddrFrom4([4]byte{198, 18, 0, i}), 1)
+			others = append(others, fsm.Change{Address: vl1.Address(i) + 1, Key: c.ID.Key, HasKey: true, Member: 1, Epoch: 1, V4: at})
+		}
+		l.Apply(others)
+		synctest.Sleep(time.Minute) // the device that was active last is called first
+		c.attach()
+		l.lose(1)
+		synctest.Sleep(500 * time.Millisecond)
+
+		c.at = l.nodes[1]
+		c.hello(nil)
+		c.pins()
+		if pins, called := l.sum(packetpath.RescuePins), l.rescues().Pushed; pins != fsm.RescuePins || called > len(others)/2 {
+			t.Errorf("%d pins after %d devices were called, want %d pins before half of them", pins, called, fsm.RescuePins)
+		}
+	})
+}
+
+// A client sends a HELLO to each endpoint that a pin names. A member that is back would then take it, although it prefers the pinned one.
+func TestPinsNameAMemberThatIsBackOnlyIfTheyMust(t *testing.T) {
+	for name, want := range map[string]struct{ isBack, wasPinned, isNamed bool }{
+		"it is down": {isNamed: true},
+		"it is back": {isBack: true},
+		"it is back, and its path has the priority of an earlier failover": {isBack: true, wasPinned: true, isNamed: true},
+	} {
+		inCluster(t, 2, nil, func(l *lab) {
+			other, failed := l.rescuers(), l.nodes[0]
+			c := l.clientAt(0, 1, "192.0.2.7:40000").attach()
+			if want.wasPinned {
+				l.Apply(fsm.Handoffs{{Address: c.ID.Address, Step: fsm.HandoffRescued, From: 1, Epoch: 1}})
+				synctest.Sleep(time.Minute) // the client follows redirects again
+			}
+			l.lose(1)
+			c.relayed(other, time.Second)
+			if want.isBack {
+				l.Apply(&fsm.MemberUp{ID: 1, Name: "m1", Endpoints: failed.Endpoints(), Version: "test"})
+			}
+			c.at = l.nodes[1]
+			c.hello(nil)
+			if named := c.pins(); !slices.Contains(named, c.at.V4) || slices.Contains(named, failed.V4) != want.isNamed {
+				t.Errorf("%s: the pins name %v; the failed member is at %v", name, named, failed.V4)
+			}
+		})
+	}
+}
+
 // A peer that had both families at the failed member may arrive in one. The last pin gives it an endpoint in the other.
 func TestFailoverOffersTheOtherFamily(t *testing.T) {
 	inCluster(t, 2, nil, func(l *lab) {

@@ -80,6 +80,31 @@ func TestRelaysFollowARestartedClientToItsNewPort(t *testing.T) {
 	})
 }
 
+// A client prefers the socket on which it was redirected. If it relays through another root, no request shows that to a new process.
+func TestARestartedMemberKeepsTheSocketOfAClient(t *testing.T) {
+	inCluster(t, 2, nil, func(l *lab) {
+		c := l.client(1, "192.0.2.7:40000").attach()
+		l.nodes[0].restart()
+		c.silence() // it only answers the HELLO of the member
+
+		hello, second := c.helloPacket(nil), c.from("192.0.2.7:40001")
+		c.raw(hello)
+		second.raw(hello)
+		for second.next() != nil { // it answers the challenge
+		}
+
+		info, _ := l.nodes[0].Root.Peer(c.ID.Address)
+		if len(info.Paths) != 2 {
+			l.Fatalf("the member has the paths %+v, want one for each socket", info.Paths)
+		}
+		for _, p := range info.Paths {
+			if p.Preferred != (p.Endpoint == c.addr) {
+				l.Errorf("the path from %v is preferred: %t; the client uses %v", p.Endpoint, p.Preferred, c.addr)
+			}
+		}
+	})
+}
+
 // A client that starts sends its HELLO to any member, and tries again only after five seconds without an answer.
 func TestRestartAtTheMemberThatTheClientHasJustLeft(t *testing.T) {
 	inSteeredLab(t, func(l *steeredLab) {

@@ -1,6 +1,9 @@
 package handoff
 
 import (
+	"cmp"
+	"net/netip"
+
 	"github.com/rootd/rootd/fsm"
 	"github.com/rootd/rootd/fsm/table"
 	"github.com/rootd/rootd/packetpath/internal/core"
@@ -65,7 +68,10 @@ func (w *Worker) Place(s *session.Session, at *session.Path, due bool) {
 	member, attached := state.AttachedIn(&words, at.IsIPv6())
 	switch {
 	case !attached:
-		if last, _ := words.Attached(at.IsIPv6()); last != 0 && last != w.Member && s.Settled() {
+		switch last, _ := words.Attached(at.IsIPv6()); {
+		case last == w.Member:
+			w.recallMain(s, at, words.Endpoint(at.IsIPv6()))
+		case last != 0 && s.Settled():
 			s.Recovery.NoteFormer(last)
 		}
 		w.take(s, at)
@@ -85,6 +91,14 @@ func (w *Worker) Place(s *session.Session, at *session.Path, due bool) {
 			w.claim(s, at, member)
 			w.Await(s) // another member may have sent it here, and this view does not show it yet
 		}
+	}
+}
+
+// recallMain finds the main path of a client that an earlier process of this member has served. A client that relays through another root
+// sends no request that would show it. Its next HELLO would then make the path of any socket the one for keep-alives and handoffs.
+func (w *Worker) recallMain(s *session.Session, at *session.Path, logged netip.AddrPort) {
+	if s.Main[session.Family(at.Addr.Addr())].Load() == nil && s.SetMain(cmp.Or(s.LatestFrom(logged), at)) {
+		w.Revoke(s.ID.Address)
 	}
 }
 

@@ -17,6 +17,7 @@ type Lane uint8
 const (
 	Prompt     Lane = iota // steps that the pacer does not limit
 	Unserved               // resets of devices that probably reach no member
+	Pins                   // of stranded devices that have arrived. Without them, a device turns between two members, and each reports it
 	Calls                  // of stranded devices
 	Greetings              // of the devices that this member had before its start
 	DirectPath             // resets of devices that probably have a dead direct path

@@ -28,7 +28,7 @@ const (
 // jobs are those of the pacer that pay for the tasks of each lane but the first.
 var jobs = [recovery.LaneCount]pace.Job{
 	recovery.Unserved: pace.Resets, recovery.DirectPath: pace.Resets, recovery.Network: pace.Resets, recovery.Precaution: pace.Resets,
-	recovery.Calls: pace.Failover, recovery.Greetings: pace.Reconnect,
+	recovery.Pins: pace.Failover, recovery.Calls: pace.Failover, recovery.Greetings: pace.Reconnect,
 }
 
 // Loop takes the steps for all devices that need help. One goroutine owns it.
@@ -179,17 +179,34 @@ func (l *Loop) takeTasks() (isWaiting bool) {
 	left := tasksPerRound
 	for lane := range recovery.LaneCount {
 		for ; left > 0 && l.queue.Len(lane) > 0; left-- {
-			if lane != recovery.Prompt && !l.Pacer.Take(jobs[lane], 1, l.Now) {
+			isPaced := lane != recovery.Prompt
+			if isPaced && !l.Pacer.Allows(jobs[lane], l.Now) {
 				isWaiting = true
 				break
 			}
-			l.do(l.queue.Take(lane), lane)
+			t := l.queue.Take(lane)
+			if l.isOutdated(t, lane) {
+				continue
+			}
+			if isPaced {
+				l.Pacer.Spend(jobs[lane])
+			}
+			l.do(t, lane)
 		}
 	}
 	if left == 0 {
 		l.queue.Wake()
 	}
 	return isWaiting
+}
+
+// isOutdated reports whether a task is the turn of a device that no longer waits in that lane.
+func (l *Loop) isOutdated(t task, lane recovery.Lane) bool {
+	if t.Kind != recovery.CallTurn {
+		return false
+	}
+	d := l.devices[t.device]
+	return d == nil || d.waitsIn != lane
 }
 
 func (l *Loop) do(t task, lane recovery.Lane) {

@@ -22,13 +22,15 @@ const heardHere = 20 * timing.Second
 
 // stranded is the part of a [device] that its search needs.
 type stranded struct {
-	of        *failure // nil: there is no search
-	isCounted bool     // in the report of the failure
-	isLate    bool     // another member reports it
-	isQueued  bool     // for its turn
+	of        *failure      // nil: there is no search
+	isCounted bool          // in the report of the failure
+	isLate    bool          // another member reports it
+	waitsIn   recovery.Lane // for its turn; Prompt: it does not wait
 	wasCalled bool
 	families  [2]bool       // that it had at the failed member
 	near      *session.Path // as of this step: on which a packet of this member reaches it; nil: none
+
+	outranksPins bool // its path to the failed member has so high a priority that the pins alone would not remove it
 
 	pushedMs int64 // of the last redirect
 	pushes   int   // in a row
@@ -37,7 +39,7 @@ type stranded struct {
 // admitStranded begins the search for a device, unless it runs for the same failure.
 func (l *Loop) admitStranded(d *device, t task) recovery.Event {
 	if t.Kind == recovery.CallTurn {
-		d.isQueued = false
+		d.waitsIn = recovery.Prompt
 		return t.Event
 	}
 	isCounted := t.isCounted
@@ -89,6 +91,8 @@ func (l *Loop) locate(d *device) (w recovery.Whereabouts) {
 	var rec table.Record
 	state := l.View.State()
 	isRecorded := state.PeerKeyless(d.address, &rec)
+	priority := max(rec.Handoff.Prio(false), rec.Handoff.Prio(true)) // the log forgets it when the device arrives
+	d.outranksPins = d.outranksPins || priority > 2*fsm.RescuePins
 	w = recovery.Whereabouts{
 		Holder: l.holder(state, &rec), IsLogged: d.of.isLogged.Load(), IsOver: d.of.isOver.Load(),
 		HasOtherRoot: len(d.of.via()) > 0, PushRoom: l.pushRoom(d, &rec),
@@ -164,11 +168,19 @@ func (l *Loop) carryOutSearch(d *device, o *recovery.Orders) {
 
 	switch {
 	case !d.IsSearched():
-		d.of = nil
-	case o.NeedsTurn && !d.isQueued:
-		d.isQueued = true
-		l.add(d.of.lane(), task{Kind: recovery.CallTurn, device: d.address})
+		d.of, d.waitsIn = nil, recovery.Prompt
+	case o.NeedsTurn && d.waitsIn != d.lane():
+		d.waitsIn = d.lane()
+		l.add(d.waitsIn, task{Kind: recovery.CallTurn, device: d.address})
 	}
+}
+
+// lane returns the lane for the next turn of a search. A failover finishes the devices that have arrived before it calls more.
+func (d *device) lane() recovery.Lane {
+	if d.IsStranded() {
+		return d.of.lane()
+	}
+	return recovery.Pins
 }
 
 // countEnd counts a search that has ended. The log may have a device here before it has the failure, and then no scan finds it.
@@ -332,15 +344,21 @@ func (l *Loop) redirect(d *device, s *session.Session) {
 	d.pushedMs, d.pushes = l.Now, d.pushes+1
 }
 
-// goneEndpoints returns the endpoints of the failed member that a device may have used.
+// goneEndpoints returns the endpoints of the failed member that a device may have used. A client sends a HELLO to each. If that member
+// is back, it would take the device in the log, while the pins keep the client here. So there are none then, if the pins are enough.
 func (l *Loop) goneEndpoints(d *device) (all []netip.AddrPort) {
 	state := l.View.State()
 	m, isMember := state.Member(d.of.member)
+	if !isMember {
+		return nil
+	}
+	isBack := m.Status == fsm.StatusUp && m.Epoch != d.of.epoch && l.Around.Hears(m.ID) && state.Unreached(m) == 0
+	if isBack && !d.outranksPins {
+		return nil
+	}
 	for i, had := range d.families {
-		if had && isMember {
-			if endpoint, ok := state.PublishedEndpoint(m, i == 1); ok {
-				all = append(all, endpoint)
-			}
+		if endpoint, ok := state.PublishedEndpoint(m, i == 1); ok && had {
+			all = append(all, endpoint)
 		}
 	}
 	return all
@@ -395,7 +413,10 @@ func (l *Loop) pin(d *device, orders recovery.SearchOrders) {
 			// The client would try its other family only after minutes. A further pin would remove that path again.
 			redirect.Offered = l.ownEndpoints(at, !at.IsIPv6())
 		}
-		s.Main[i].Store(at) // later redirects must use this socket: on another one the priority starts at the lowest again
+		// Later redirects must use this socket, because the priority starts at the lowest on another one. So its NAT must stay open, too.
+		if s.SetMain(at) {
+			l.Revoke(d.address)
+		}
 		l.SendRedirect(at.Origin, s, redirect)
 		l.Inc(stats.RescuePins)
 		d.pushedMs, d.pushes = l.Now, d.pushes+1
