@@ -15,6 +15,8 @@ import (
 const (
 	successionEvery = 100 * time.Millisecond // between looks at the last contact with a silent leader
 	askVotersWithin = time.Second
+	// askSlowVotersWithin applies if no quorum exists without a slow voter. Its round trip alone may take seconds.
+	askSlowVotersWithin = 10 * time.Second
 )
 
 // RunSuccession replaces a dead leader sooner than Raft's timeouts do, until ctx ends. It returns nil.
@@ -105,8 +107,12 @@ func (m *Membership) overdue(node *raft.Raft, last reign) bool {
 // nominate asks the other voters, and reports whether it was this member's part to start the election.
 func (m *Membership) nominate(ctx context.Context, node *raft.Raft, last reign) bool {
 	r := m.opts.Replica
-	voters := r.voters()
-	answered := m.askVoters(ctx, votersToAsk(voters, last.leader, r.slowVoters()))
+	voters, slow := r.voters(), r.slowVoters()
+	asked, within := votersToAsk(voters, last.leader, slow), askVotersWithin
+	if slices.ContainsFunc(asked, func(v raft.Server) bool { return slow[v.ID] }) {
+		within = askSlowVotersWithin
+	}
+	answered := m.askVoters(ctx, asked, within)
 	successor, nominator, ok := chooseSuccessor(answered, len(voters), r.now.Load().Lease)
 	if !ok || string(nominator.ID) != r.opts.ID || !m.overdue(node, last) {
 		return false
@@ -135,9 +141,9 @@ func votersToAsk(voters []raft.Server, silent raft.ServerID, slow map[raft.Serve
 	return followers
 }
 
-// askVoters returns the voters that answer, this one included.
-func (m *Membership) askVoters(ctx context.Context, voters []raft.Server) (answered []voterProgress) {
-	ctx, cancel := context.WithTimeout(ctx, askVotersWithin)
+// askVoters returns the voters that answer in time, this one included.
+func (m *Membership) askVoters(ctx context.Context, voters []raft.Server, within time.Duration) (answered []voterProgress) {
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
