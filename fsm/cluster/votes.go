@@ -222,7 +222,7 @@ func (v *Votes) PreferLeaders(ctx context.Context, names []string) (*admin.Membe
 		case slices.Contains(order, o.ID):
 			return nil, admin.Refuse(what, "server "+o.Name+" is named twice", "")
 		case o.Vote == fsm.VoteStandby:
-			return nil, admin.Refuse(what, "server "+o.Name+" is a permanent non-voter, so it cannot lead", "rootctl server promote, or rootctl server auto")
+			return nil, admin.Refuse(what, "server "+o.Name+" is a permanent nonvoter, so it cannot lead", "rootctl server promote, or rootctl server auto")
 		}
 		order = append(order, o.ID)
 	}

@@ -66,7 +66,7 @@ func (v *Votes) restoreVote(ctx context.Context, before *fsm.Member) {
 	ctx, cancel := context.WithTimeout(ctx, restoreWithin)
 	defer cancel()
 	if err := v.set(ctx, "restore the vote", before.ID, before.Vote); err != nil {
-		v.logger.Warn("member may remain a permanent non-voter; rootctl member auto undoes that", "member", before.Name, "error", err)
+		v.logger.Warn("member may remain a permanent nonvoter; rootctl member auto undoes that", "member", before.Name, "error", err)
 	}
 }
 

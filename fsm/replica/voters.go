@@ -24,7 +24,7 @@ const (
 )
 
 // ErrStandby is returned when a member that must not vote would get a vote.
-var ErrStandby = errors.New("the member is a permanent non-voter, or was removed")
+var ErrStandby = errors.New("the member is a permanent nonvoter, or was removed")
 
 // Answering returns those of the servers that answer now, can write their logs, and have contact with a leader. The status in the log is
 // not enough for a change of the voters, because a dead member is still up there for some seconds. It works at any member.

@@ -79,7 +79,7 @@ var (
 		func(s Membership, ctx context.Context, q *forced) (*Member, error) {
 			return s.PromoteMember(ctx, q.Member, q.Force)
 		})
-	demote = declare("POST /v1/members/{member}/demote", "demote server {member}", "Make a server a permanent non-voter",
+	demote = declare("POST /v1/members/{member}/demote", "demote server {member}", "Make a server a permanent nonvoter",
 		func(s Membership, ctx context.Context, q *forced) (*Member, error) {
 			return s.DemoteMember(ctx, q.Member, q.Force)
 		})

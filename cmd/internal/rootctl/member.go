@@ -320,7 +320,7 @@ func newMemberDemote(e *env) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "demote SERVER",
-		Short: "Make a server a permanent non-voter",
+		Short: "Make a server a permanent nonvoter",
 		Long: "demote makes a voter a nonvoter until you promote it or use server auto. A leader first transfers its leadership. " +
 			"demote is refused if the quorum would be lost, and needs --force if the remaining voters could not survive the loss of one.",
 		Example:           "  rootctl server demote ams1",
@@ -376,7 +376,7 @@ func voteWanted(m *admin.Member) string {
 	case admin.VoteVoter:
 		s = ", permanent voter"
 	case admin.VoteStandby:
-		s = ", permanent non-voter"
+		s = ", permanent nonvoter"
 	case admin.VoteAuto:
 		s = ", chosen by the cluster"
 	}
