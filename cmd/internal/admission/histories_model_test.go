@@ -228,10 +228,12 @@ func (h *history) judgeFlag(s *step, a vl1.Address, before, now *observation) er
 		return nil
 	}
 	state := func(d *network.Device) string { return fmt.Sprint(d.Name, d.Owner, d.Tags, d.Until) }
+	// A device that has found the pool used up takes an address with any change, if it can get one now.
+	hasOtherAddresses := len(was.Addresses) > 0 && !slices.Equal(was.Addresses, is.Addresses)
 	switch {
 	case state(was) != state(is):
 		return fmt.Errorf("it had %s, and now has %s", state(was), state(is))
-	case s.changesNothing && (was.Authorized != is.Authorized || !slices.Equal(was.Addresses, is.Addresses)):
+	case s.changesNothing && (was.Authorized != is.Authorized || hasOtherAddresses):
 		return errors.New("it has not got back what it had")
 	}
 	return nil

@@ -217,7 +217,7 @@ func (h *history) blockByMistake() *step {
 	}
 	s := h.unblockDevice(a)
 	s.what = "block and " + s.what
-	s.changesNothing = len(was.Addresses) > 0 // a device that has found the pool used up takes an address if it can get one now
+	s.changesNothing = true
 	return s
 }
 
