@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"iter"
+	"slices"
 	"strings"
 	"unique"
 
@@ -214,39 +215,64 @@ func (s *Set) ChangesTo(next *Set) (changes []Record) {
 // With returns the set after some changes. A change without a value deletes its record. If nothing differs, the result is s.
 func (s *Set) With(changes ...Record) *Set {
 	next := s.get()
-	for _, change := range changes {
-		old := next.Get(change.Collection, change.Key)
+	var added []*Record
+	for _, change := range lastOfEachKey(changes) {
+		old := s.Get(change.Collection, change.Key)
 		if old != nil && old.Value == change.Value && old.Network == change.Network {
 			continue
 		}
 		if old != nil {
-			next.remove(old)
+			next.subtract(old)
+			if isReplaced := change.Value != "" && change.Network == old.Network; !isReplaced {
+				next.remove(old)
+			}
 		}
 		if change.Value != "" {
-			next.put(change.hashed())
+			added = append(added, change.hashed())
 		}
 	}
+	next.put(added)
 	if next == s.get() {
 		return s
 	}
 	return &next
 }
 
-func (s *Set) put(r *Record) {
-	s.byKey, s.version = byKey.put(s.byKey, r), s.version.plus(r.version)
-	if r.IsPresence() {
-		s.presence = s.presence.plus(r.version)
+// lastOfEachKey returns the changes that no later one overrides, by collection and key.
+func lastOfEachKey(changes []Record) []*Record {
+	latestFirst := make([]*Record, 0, len(changes))
+	for i := range slices.Backward(changes) {
+		latestFirst = append(latestFirst, &changes[i])
 	}
-	if r.Network != 0 {
-		s.byNetwork = byNetwork.put(s.byNetwork, r)
-	}
+	slices.SortStableFunc(latestFirst, byKey)
+	return slices.CompactFunc(latestFirst, func(a, b *Record) bool { return byKey(a, b) == 0 })
 }
 
-func (s *Set) remove(r *Record) {
-	s.byKey, s.version = byKey.remove(s.byKey, r), s.version.minus(r.version)
+// put takes records by collection and key, and adds them to the trees and the versions. It changes the slice.
+func (s *Set) put(records []*Record) {
+	for _, r := range records {
+		s.version = s.version.plus(r.version)
+		if r.IsPresence() {
+			s.presence = s.presence.plus(r.version)
+		}
+	}
+	s.byKey = byKey.put(s.byKey, records)
+	ofNetworks := slices.DeleteFunc(records, func(r *Record) bool { return r.Network == 0 })
+	slices.SortFunc(ofNetworks, byNetwork)
+	s.byNetwork = byNetwork.put(s.byNetwork, ofNetworks)
+}
+
+// subtract takes a record out of the versions.
+func (s *Set) subtract(r *Record) {
+	s.version = s.version.minus(r.version)
 	if r.IsPresence() {
 		s.presence = s.presence.minus(r.version)
 	}
+}
+
+// remove takes a record out of the trees.
+func (s *Set) remove(r *Record) {
+	s.byKey = byKey.remove(s.byKey, r)
 	if r.Network != 0 {
 		s.byNetwork = byNetwork.remove(s.byNetwork, r)
 	}

@@ -58,6 +58,9 @@ func TestSetAgreesWithAMap(t *testing.T) {
 			if same := maps.Equal(want, wantBefore); same != (s.Version() == before.Version()) || same != (before.ChangesTo(s) == nil) {
 				t.Fatalf("from %v to %v: the versions or the changes disagree", wantBefore, want)
 			}
+			if maps.Equal(want, wantBefore) && s != before {
+				t.Fatalf("changes without an effect on %v have made a new set", want)
+			}
 			if replayed := before.With(before.ChangesTo(s)...); replayed.Version() != s.Version() {
 				t.Fatalf("the changes lead to %v, want %v", modelOf(replayed), want)
 			}
@@ -108,6 +111,18 @@ func TestOneChangeIsCheap(t *testing.T) {
 	}
 	if allocations := testing.AllocsPerRun(10, func() { s.Get("a", "00005000") }); allocations > 0 {
 		t.Errorf("Get allocates %v times", allocations)
+	}
+}
+
+// The leader writes a record for each device that comes online, thousands in one entry.
+func TestManyChangesShareTheirPaths(t *testing.T) {
+	const count = 5000
+	s, changes := filled(count), make([]Record, count)
+	for i := range changes {
+		changes[i] = Record{Collection: "a", Key: fmt.Sprintf("%08dx", i), Value: "2"}
+	}
+	if allocations := testing.AllocsPerRun(1, func() { s.With(changes...) }) / count; allocations > 8 {
+		t.Errorf("%.1f allocations for each change, want 8 at most", allocations)
 	}
 }
 

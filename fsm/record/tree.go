@@ -1,5 +1,10 @@
 package record
 
+import (
+	"cmp"
+	"slices"
+)
+
 // node is the root of a treap that is never changed: a change copies the nodes on its path. Equal keys have equal priorities in all
 // trees. So two trees have the same shape wherever they have the same records, and [order.diff] skips the nodes that they share.
 type node struct {
@@ -76,15 +81,20 @@ func join(first, second *node) *node {
 	return second.with(join(first, second.left), second.right)
 }
 
-func (compare order) put(n *node, r *Record) *node {
-	if n == nil || r.priority >= n.record.priority {
-		before, _, after := compare.split(n, r)
-		return newNode(r, before, after)
+// put adds or replaces records, which are in order and have different keys. It copies the nodes that their paths share only once. The few
+// nodes that outlive many such copies would keep the memory of the others from being returned.
+func (compare order) put(n *node, records []*Record) *node {
+	if len(records) == 0 {
+		return n
 	}
-	if compare(r, n.record) < 0 {
-		return n.with(compare.put(n.left, r), n.right)
+	top := slices.MaxFunc(records, func(a, b *Record) int { return cmp.Compare(a.priority, b.priority) })
+	if n == nil || top.priority >= n.record.priority {
+		before, _, after := compare.split(n, top)
+		i := slices.Index(records, top)
+		return newNode(top, compare.put(before, records[:i]), compare.put(after, records[i+1:]))
 	}
-	return n.with(n.left, compare.put(n.right, r))
+	i, _ := slices.BinarySearchFunc(records, n.record, compare) // none has its key, because it would have its priority
+	return n.with(compare.put(n.left, records[:i]), compare.put(n.right, records[i:]))
 }
 
 func (compare order) remove(n *node, key *Record) *node {
