@@ -211,9 +211,17 @@ func TestOutage(t *testing.T) {
 func TestVotersToAsk(t *testing.T) {
 	voters := []raft.Server{{ID: "1"}, {ID: "2"}, {ID: "3"}, {ID: "4"}, {ID: "5"}}
 	slow := map[raft.ServerID]bool{"2": true}
-	for _, c := range []struct{ voters, want []raft.Server }{{voters, voters[2:]}, {voters[:3], voters[1:3]}} {
-		if got := votersToAsk(c.voters, "1", slow); !slices.Equal(got, c.want) {
-			t.Errorf("of %v: %v, want %v", c.voters, got, c.want)
+	for name, c := range map[string]struct {
+		voters, want []raft.Server
+		slow         map[raft.ServerID]bool
+		within       time.Duration
+	}{
+		"a quorum exists without the slow voter": {voters, voters[2:], slow, askVotersWithin},
+		"a quorum needs the slow voter":          {voters[:3], voters[1:3], slow, askSlowVotersWithin},
+		"there is no quorum, and no slow voter":  {voters[:2], voters[1:2], nil, askVotersWithin},
+	} {
+		if got, within := votersToAsk(c.voters, "1", c.slow); !slices.Equal(got, c.want) || within != c.within {
+			t.Errorf("%s: it asks %v within %v, want %v within %v", name, got, within, c.want, c.within)
 		}
 	}
 }

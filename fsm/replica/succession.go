@@ -107,11 +107,8 @@ func (m *Membership) overdue(node *raft.Raft, last reign) bool {
 // nominate asks the other voters, and reports whether it was this member's part to start the election.
 func (m *Membership) nominate(ctx context.Context, node *raft.Raft, last reign) bool {
 	r := m.opts.Replica
-	voters, slow := r.voters(), r.slowVoters()
-	asked, within := votersToAsk(voters, last.leader, slow), askVotersWithin
-	if slices.ContainsFunc(asked, func(v raft.Server) bool { return slow[v.ID] }) {
-		within = askSlowVotersWithin
-	}
+	voters := r.voters()
+	asked, within := votersToAsk(voters, last.leader, r.slowVoters())
 	answered := m.askVoters(ctx, asked, within)
 	successor, nominator, ok := chooseSuccessor(answered, len(voters), r.now.Load().Lease)
 	if !ok || string(nominator.ID) != r.opts.ID || !m.overdue(node, last) {
@@ -132,13 +129,14 @@ type voterProgress struct {
 }
 
 // votersToAsk returns the voters whose answers are worth the wait: not the silent leader, and slow ones only if a quorum needs them.
-func votersToAsk(voters []raft.Server, silent raft.ServerID, slow map[raft.ServerID]bool) []raft.Server {
+// within is how long that wait may be.
+func votersToAsk(voters []raft.Server, silent raft.ServerID, slow map[raft.ServerID]bool) (asked []raft.Server, within time.Duration) {
 	followers := slices.DeleteFunc(slices.Clone(voters), func(v raft.Server) bool { return v.ID == silent })
 	fast := slices.DeleteFunc(slices.Clone(followers), func(v raft.Server) bool { return slow[v.ID] })
-	if len(fast) > len(voters)/2 {
-		return fast
+	if len(fast) > len(voters)/2 || len(fast) == len(followers) {
+		return fast, askVotersWithin
 	}
-	return followers
+	return followers, askSlowVotersWithin
 }
 
 // askVoters returns the voters that answer in time, this one included.
