@@ -483,6 +483,7 @@ func TestPinsGoToOneSocket(t *testing.T) {
 		if p = second.next(); p != nil || pins != fsm.RescuePins {
 			t.Errorf("%d pins, and to the second socket: %v", pins, p)
 		}
+		c.checkPreferred(2)
 	})
 }
 

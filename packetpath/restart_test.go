@@ -92,17 +92,22 @@ func TestARestartedMemberKeepsTheSocketOfAClient(t *testing.T) {
 		second.raw(hello)
 		for second.next() != nil { // it answers the challenge
 		}
-
-		info, _ := l.nodes[0].Root.Peer(c.ID.Address)
-		if len(info.Paths) != 2 {
-			l.Fatalf("the member has the paths %+v, want one for each socket", info.Paths)
-		}
-		for _, p := range info.Paths {
-			if p.Preferred != (p.Endpoint == c.addr) {
-				l.Errorf("the path from %v is preferred: %t; the client uses %v", p.Endpoint, p.Preferred, c.addr)
-			}
-		}
+		c.checkPreferred(2)
 	})
+}
+
+// checkPreferred checks that the member has a path to each socket of the client, and prefers that of c.
+func (c *client) checkPreferred(sockets int) {
+	c.Helper()
+	info, _ := c.at.Root.Peer(c.ID.Address)
+	if len(info.Paths) != sockets {
+		c.Fatalf("the member has the paths %+v, want one for each socket", info.Paths)
+	}
+	for _, p := range info.Paths {
+		if p.Preferred != (p.Endpoint == c.addr) {
+			c.Errorf("the path from %v is preferred: %t; the client uses %v", p.Endpoint, p.Preferred, c.addr)
+		}
+	}
 }
 
 // A client that starts sends its HELLO to any member, and tries again only after five seconds without an answer.

@@ -21,6 +21,9 @@ const (
 	endpointV6    = 0x06
 )
 
+// MaxEndpointLen is the length of an IPv6 endpoint, the longest that [AppendEndpoint] writes.
+const MaxEndpointLen = 19
+
 // AppendEndpoint appends an endpoint; the zero AddrPort means none. An IPv4 address in IPv6 form is written as IPv6, so unmap
 // addresses from dual-stack sockets first. Zones are dropped.
 func AppendEndpoint(b []byte, ap netip.AddrPort) []byte {
@@ -52,7 +55,7 @@ func DecodeEndpoint(b []byte) (netip.AddrPort, int, error) {
 	case endpointMAC, endpointBT, endpointV4:
 		n = 7
 	case endpointV6:
-		n = 19
+		n = MaxEndpointLen
 	case endpointOther:
 		if len(b) < 3 {
 			return netip.AddrPort{}, 0, ErrShort

@@ -108,7 +108,7 @@ const BundleLevel = 7
 const LatestKindsLevel = 8
 
 // introduceLen is the length of a [KindIntroduce] with an IPv6 endpoint.
-const introduceLen = 1 + 2*vl1.AddressLen + 19
+const introduceLen = 1 + 2*vl1.AddressLen + vl1.MaxEndpointLen
 
 // Flags of [KindIntroduce].
 const (
