@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -80,7 +81,16 @@ type personData struct {
 // personInNetwork is a network to which a person was added, or in which they have a device.
 type personInNetwork struct {
 	*admin.Network
-	Tags *tagForm
+	held []admin.DeviceTag
+}
+
+// TagForm returns the pickers for the tags of the person. sent is a form that was refused or awaits its confirmation, or nil.
+func (in personInNetwork) TagForm(sent url.Values) *tagForm {
+	f := newTagForm([]admin.Network{*in.Network}, in.held, nil)
+	if sent.Get("do") == "save" && sent.Get("network") == in.ID.String() {
+		f.choose(sent)
+	}
+	return f
 }
 
 // Title returns the name of the person.
@@ -139,9 +149,9 @@ func showPerson(q *request) (any, error) {
 		n := &all[i]
 		at := slices.IndexFunc(p.AddedTo(), func(in admin.PersonInNetwork) bool { return in.Network == n.ID })
 		if at >= 0 {
-			d.In = append(d.In, personInNetwork{n, newTagForm(all[i:i+1], p.AddedTo()[at].Tags, nil)})
+			d.In = append(d.In, personInNetwork{n, p.AddedTo()[at].Tags})
 		} else if slices.Contains(p.NetworksOfDevices(), n.ID) {
-			d.In = append(d.In, personInNetwork{n, newTagForm(all[i:i+1], nil, nil)})
+			d.In = append(d.In, personInNetwork{n, nil})
 		}
 	}
 	d.Rows, err = q.searchDevices(admin.DeviceSearch{Owner: p.Name})

@@ -47,13 +47,18 @@ func newTagForm(all []admin.Network, held []admin.DeviceTag, sent url.Values) *t
 		}
 	}
 	if sent.Has("name") || sent.Has("people") { // the form with the pickers has one of these fields
-		for _, p := range f.Pickers {
-			for i := range p.Options {
-				p.Options[i].Chosen = slices.Contains(sent[tagField], p.Options[i].Value)
-			}
-		}
+		f.choose(sent)
 	}
 	return f
+}
+
+// choose sets the pickers as they were in a form that was sent.
+func (f *tagForm) choose(sent url.Values) {
+	for _, p := range f.Pickers {
+		for i := range p.Options {
+			p.Options[i].Chosen = slices.Contains(sent[tagField], p.Options[i].Value)
+		}
+	}
 }
 
 func (f *tagForm) add(n *admin.Network, t *admin.NetworkTag, held []admin.DeviceTag) {

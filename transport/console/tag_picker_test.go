@@ -39,6 +39,26 @@ func TestTagFormKeepsTags(t *testing.T) {
 	}
 }
 
+func TestFormOfAPersonShowsTheRoleThatAwaitsConfirmation(t *testing.T) {
+	role := admin.NetworkTag{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}, {Name: "guest", Value: 2}}}
+	in := personInNetwork{&admin.Network{ID: 0x8056c2e21c000001, Tags: []admin.NetworkTag{role}}, []admin.DeviceTag{{ID: 1, Value: 1}}}
+	for query, want := range map[string]string{
+		"": "role=staff",
+		"do=save&network=8056c2e21c000001&tag=role=guest": "role=guest",
+		"do=save&network=8056c2e21c000002&tag=role=guest": "role=staff",
+		"do=shut-out": "role=staff",
+	} {
+		sent, err := url.ParseQuery(query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		chosen := slices.DeleteFunc(in.TagForm(sent).Pickers[0].Options, func(o tagOption) bool { return !o.Chosen })
+		if len(chosen) != 1 || chosen[0].Value != want {
+			t.Errorf("after the form %q, it shows %v, want %s", query, chosen, want)
+		}
+	}
+}
+
 func TestSelectionPicksTagsIfAListHasThemAll(t *testing.T) {
 	role := admin.NetworkTag{ID: 1, Name: "role", Values: []admin.TagValue{{Name: "staff", Value: 1}}}
 	may := admin.NetworkTag{ID: 2, Name: "may", Values: []admin.TagValue{{Name: "print", Value: 1, Flag: true}}}
