@@ -206,6 +206,8 @@ func (h *host) newIncarnation() *incarnation {
 	cfg.DataDir, cfg.Name, cfg.Listen, cfg.Endpoints = h.dir, h.name, h.endpoints(), h.endpoints()
 	cfg.Cluster.Listen = netip.AddrPortFrom(h.v4, clusterPort)
 	cfg.HTTP.Listen, cfg.Console.Listen, cfg.Frontends.Listen, cfg.TCP.Listen = netip.AddrPort{}, netip.AddrPort{}, nil, nil
+	// The public DNS server is not simulated. It cannot open this address. By default it would take those of the real machine.
+	cfg.Certificates.Listen = []netip.AddrPort{netip.AddrPortFrom(h.v4, 53)}
 	cfg.UDP.Workers, cfg.Limits.ValidationWorkers = 1, 1
 	cfg.Peers.HugePages = false
 	if !w.predicts {

@@ -36,6 +36,7 @@ const (
 	dataOfLevel5 = "testdata/level5.tar.gz"
 	dataOfLevel6 = "testdata/level6.tar.gz"
 	dataOfLevel7 = "testdata/level7.tar.gz"
+	dataOfLevel8 = "testdata/level8.tar.gz"
 )
 
 // releaseData is what make long NAME=release-data wrote: the directory of a killed member, and an archive of its last state.
@@ -130,6 +131,9 @@ func TestDataOfLevel6(t *testing.T) { checkEveryField(t, dataOfLevel6, 6) }
 
 // TestDataOfLevel7 adds sites, rights that have ended, and the owners of tokens.
 func TestDataOfLevel7(t *testing.T) { checkEveryField(t, dataOfLevel7, 7) }
+
+// TestDataOfLevel8 adds blocks that keep a device's state, people with tags and ends, shared addresses, split DNS, and certificates.
+func TestDataOfLevel8(t *testing.T) { checkEveryField(t, dataOfLevel8, 8) }
 
 // checkEveryField opens data that has a list of its fields. It must find each of them in the archive. A member that starts from the data
 // must keep what operators have set, also through each finalization and a restart.

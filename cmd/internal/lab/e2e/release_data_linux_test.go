@@ -17,21 +17,24 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/stored"
 	"github.com/rootd/rootd/fsm/datadir"
-	"github.com/rootd/rootd/scripts/testenv"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/transport/admin"
 )
 
 // TestWriteReleaseData lets the programs of a release write the test data that later versions must open. The result is a tar file with
 // the data directory of a killed member, data/, its store, store/, an archive of its last state, archive.rootd, and a list of the fields
-// in that state. Tests such as TestDataOfLevel7 read it.
+// in that state. Tests such as TestDataOfLevel8 read it.
 func TestWriteReleaseData(t *testing.T) {
 	release, file := os.Getenv("ROOTD_RELEASE"), os.Getenv("ROOTD_RELEASE_DATA")
 	if release == "" || file == "" {
 		t.Skip("writes test data: make long NAME=release-data")
 	}
-	testenv.Program(t, "pebble")
+	bin, inside := isolated(t, []string{"pebble"}, func() string { return release }) // a member probes the targets of its services
+	if !inside {
+		return
+	}
 	dir := t.TempDir()
-	s := &site{bin: binaries{release}}
+	s := &site{bin: bin}
 	s.fleet = newFleet(t, s.bin.rootd(), func(m *procs.Member) {
 		m.DataDir = filepath.Join(dir, "data")
 		m.TCP = freePort(t).String()
@@ -62,12 +65,17 @@ func TestWriteReleaseData(t *testing.T) {
 	member.Args = append(member.Args, "-backup-store", filepath.Join(dir, "store"), "-backup-recipients", recipient)
 	startAndWait(t, member)
 
+	// Only archives have the endpoints of devices. So those must be in the log before backups are turned on.
+	for _, d := range waiting {
+		s.asksAgain(d)
+	}
+
 	// The last changes are only in the journal.
 	s.addSecondCluster()
 	s.ctl("backup", "set", "--keep-last", "9")
 	s.waitForBackups()
 	s.ctl("api-token", "create", "late")
-	s.ctl("network", "device", "deauthorize", "home", "8a00000002")
+	s.takeAccess("network device deauthorize home 8a00000002")
 	s.ctl("config", "set", "keep_alive", "4h")
 	s.ctl("config", "set", "keep_alive", "5h")
 	s.signIn(provider, waiting[1], "ben")
@@ -75,6 +83,9 @@ func TestWriteReleaseData(t *testing.T) {
 	s.visitor(0).gets(http.StatusOK, "as phone", "POST "+invitation+"/redeem", deviceForm(s.asksAgain(waiting[2]), "host", "phone"))
 	s.ctl("person", "shut-out", "eve@example.net", "--in-advance")
 	s.ctl("network", "set", "lab", "--add-route", "internet through pi2 for staff", "--yes")
+	if s.featureLevel() >= network.BlockLevel {
+		s.fillLevel8(waiting[5])
+	}
 	s.endRights(waiting[3], waiting[4])
 	if t.Failed() {
 		return
@@ -110,7 +121,7 @@ func (s *site) fillNetwork() (waiting []*device) {
 	s.ctl("network", "record", "add", "home", "nas A 10.0.0.7", "--yes")
 	s.ctl("network", "device", "authorize", "home", "8a00000001", "8a00000002")
 	s.ctl("network", "device", "name", "home", "8a00000001", "laptop")
-	waiting = s.asking(s.home, 6)
+	waiting = s.asking(s.home, 7)
 	s.ctl("access", "deny", "8b00000001", "--note", "stolen", "--yes")
 	s.ctl("token", "create", "--uses", "5", "--note", "five machines")
 	return waiting

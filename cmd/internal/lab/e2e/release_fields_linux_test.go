@@ -13,6 +13,7 @@ import (
 	"github.com/rootd/rootd/cmd/internal/host/procs"
 	"github.com/rootd/rootd/cmd/internal/lab/stored"
 	"github.com/rootd/rootd/fsm"
+	"github.com/rootd/rootd/fsm/network"
 	"github.com/rootd/rootd/snapshot"
 	"github.com/rootd/rootd/transport/admin"
 )
@@ -33,7 +34,11 @@ var neverSet = map[string]string{
 }
 
 // laterFields are the fields that a feature level has added.
-var laterFields = map[uint16]string{7: "Device.Ended Member.Site"}
+var laterFields = map[uint16]string{
+	7: "Device.Ended Member.Site",
+	8: `Block.Over Block.WithOwner Device.Block Device.OwnerTags Device.Shared
+		Network.SharedDomain Network.SuffixResolvers Network.SystemResolvers`,
+}
 
 // writeFields lists the fields of the archive in a directory. This version reads them, and the hash of the release shows that it has read
 // all. The test fails for a field that no command has set, so that the data of a new level has what that level adds.
@@ -103,6 +108,32 @@ func (s *site) fillShop() {
 	s.hostController()
 }
 
+// fillLevel8 adds people, blocks, shared addresses, split DNS and certificates. A block keeps the tags of a device, so only a guest whose
+// access expires has tags that have ended.
+func (s *site) fillLevel8(guest *device) {
+	s.Helper()
+	ctl := func(line string) { s.ctl(strings.Fields(line)...) }
+	ctl("person add cleo@example.net dan@example.net --network shop --tag floor=ground --for 90d --yes")
+	ctl("network device authorize shop 8d00000005 8d00000006 8d00000007")
+	ctl("network device set shop 8d00000005 --owner cleo@example.net --add-shared-address 10.30.0.100 --yes")
+	ctl("network device set shop 8d00000006 --owner dan@example.net --yes")
+	s.takeAccess("person block dan@example.net")
+	s.takeAccess("network device block shop 8d00000007 --yes")
+
+	ctl("network service set shop dns --resolver 192.0.2.53 --resolver corp.example=192.0.2.54 --shared-domain --yes")
+	ctl("network service set home dns --resolver system --yes")
+	ctl("network set home --dns-domain home.example.com --yes")
+	ctl("network certificate on home")
+	ctl("network certificate allow home laptop *.laptop")
+
+	_, invitation := s.invite("--for", "1s", "--tag", "role=admin")
+	s.visitor(0).gets(http.StatusOK, "as guest", "POST "+invitation+"/redeem", deviceForm(s.asksAgain(guest), "host", "guest"))
+	eventually(s.T, "the access of the guest has ended", func() bool {
+		found, err := s.Admin(0).FindDevices(s.Context(), &admin.DeviceQuery{Search: "guest"})
+		return err == nil && len(found.Devices) == 1 && !found.Devices[0].Authorized
+	})
+}
+
 // changeShop sets what only the API can set.
 func (s *site) changeShop() {
 	s.Helper()
@@ -164,6 +195,15 @@ func (s *site) fillMembers() {
 	}
 }
 
+// takeAccess runs a command that would wait for devices from feature level 8 on. Those of this test confirm nothing.
+func (s *site) takeAccess(line string) {
+	s.Helper()
+	if s.featureLevel() >= network.BlockLevel {
+		line += " --no-wait"
+	}
+	s.ctl(strings.Fields(line)...)
+}
+
 // endRights takes rights away, which the log remembers from feature level 7 on.
 func (s *site) endRights(tablet, visitor *device) {
 	s.Helper()
@@ -172,8 +212,8 @@ func (s *site) endRights(tablet, visitor *device) {
 	for name, d := range map[string]*device{"tablet": tablet, "visitor": visitor} {
 		s.visitor(0).gets(http.StatusOK, "as "+name, "POST "+invitation+"/redeem", deviceForm(s.asksAgain(d), "host", name))
 	}
-	ctl("network device set home tablet --bridge=false --remove-tag role --remove-capability ssh --yes")
-	ctl("network device deauthorize home visitor --yes")
+	s.takeAccess("network device set home tablet --bridge=false --remove-tag role --remove-capability ssh --yes")
+	s.takeAccess("network device deauthorize home visitor --yes")
 	ctl("network rules set lab --yes", saved(s.T, strings.Replace(labPolicy, "staff or guest", "staff or guest\ntag shift is day or night", 1)))
 	ctl("network rules set lab --yes", saved(s.T, labPolicy))
 	ctl("access set networks --yes")
