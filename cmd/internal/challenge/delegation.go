@@ -80,14 +80,14 @@ func (s *Service) checkZones(ctx context.Context, zones []*zone) {
 // checker follows a delegation as the resolver of an authority does. It asks the parent zone itself, because the resolver of this machine
 // may have an old answer, or send the domain into the network.
 type checker struct {
-	resolver  resolver
+	resolver  Resolver
 	port      uint16
 	within    time.Duration // for one address
 	behindNAT func(netip.Addr) bool
 }
 
-// resolver is a [net.Resolver].
-type resolver interface {
+// Resolver is a [net.Resolver].
+type Resolver interface {
 	LookupNS(ctx context.Context, name string) ([]*net.NS, error)
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 }

@@ -43,6 +43,7 @@ type Options struct {
 	Names     *names.Names
 	Addresses func() ([]netip.AddrPort, error) // of the public DNS server
 	BehindNAT func(netip.Addr) bool            // whether a public address of this member is that of a router
+	Resolver  Resolver                         // for the checks of delegations; nil: that of the system
 	Logger    *slog.Logger
 }
 
@@ -70,10 +71,13 @@ type Counters struct{ Done, Refused, Failed, Limited atomic.Uint64 }
 
 // New returns a service. Its public sockets open in [Service.Run].
 func New(o Options) *Service {
+	if o.Resolver == nil {
+		o.Resolver = net.DefaultResolver
+	}
 	s := &Service{
 		o: o, records: records.NewEditor(o.Cluster),
 		datagrams: packetpath.NewPrefixLimiter(1<<12, queryRate, queryBurst), streams: packetpath.NewPrefixLimiter(1<<10, queryRate, queryBurst),
-		checker: checker{resolver: net.DefaultResolver, port: dnsPort, within: probeWithin, behindNAT: o.BehindNAT},
+		checker: checker{resolver: o.Resolver, port: dnsPort, within: probeWithin, behindNAT: o.BehindNAT},
 	}
 	s.checked.Store(&map[string]*check{})
 	return s

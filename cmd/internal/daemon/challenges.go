@@ -9,7 +9,8 @@ import (
 
 func (m *member) newChallenges() *challenge.Service {
 	return challenge.New(challenge.Options{
-		Cluster: m.cluster, Names: m.names, Addresses: m.challengeAddresses, BehindNAT: m.isBehindNAT, Logger: m.log,
+		Cluster: m.cluster, Names: m.names, Addresses: m.challengeAddresses, BehindNAT: m.isBehindNAT,
+		Resolver: m.publicDNS, Logger: m.log,
 	})
 }
 

@@ -61,14 +61,15 @@ import (
 
 // member is a running rootd: all packages, connected according to the configuration.
 type member struct {
-	cfg      *Config
-	platform *cluster.Platform
-	log      *slog.Logger
-	started  time.Time
-	notify   *notifier
-	spare    *spare // nil in tests, where members share a process
-	prober   *probe.Prober
-	outgoing http.RoundTripper // of webhooks; nil: the usual one
+	cfg       *Config
+	platform  *cluster.Platform
+	log       *slog.Logger
+	started   time.Time
+	notify    *notifier
+	spare     *spare // nil in tests, where members share a process
+	prober    *probe.Prober
+	outgoing  http.RoundTripper  // of webhooks; nil: the usual one
+	publicDNS challenge.Resolver // nil: that of the system
 
 	process     *handover.Process       // nil in tests, where members share one
 	succession  Succession              // nil: no process can take over

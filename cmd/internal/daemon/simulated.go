@@ -10,6 +10,7 @@ import (
 	"net/netip"
 
 	"github.com/rootd/rootd/cmd/internal/backup"
+	"github.com/rootd/rootd/cmd/internal/challenge"
 	"github.com/rootd/rootd/cmd/internal/partner"
 	"github.com/rootd/rootd/cmd/internal/upgrade"
 	"github.com/rootd/rootd/cmd/internal/upgrade/handover"
@@ -29,10 +30,11 @@ import (
 
 // Simulation is what a simulator gives a member in place of a machine and a process of its own.
 type Simulation struct {
-	Platform *cluster.Platform
-	Log      *slog.Logger
-	Prober   *vl1.SecretIdentity // a new one would cost real time
-	Webhooks http.RoundTripper
+	Platform  *cluster.Platform
+	Log       *slog.Logger
+	Prober    *vl1.SecretIdentity // a new one would cost real time
+	Webhooks  http.RoundTripper
+	PublicDNS challenge.Resolver
 
 	Succession  Succession
 	Predecessor *handover.Channel // nil: the member replaces no other
@@ -64,7 +66,7 @@ type Simulated struct {
 func OpenSimulated(ctx context.Context, cfg *Config, s Simulation) (*Simulated, error) {
 	m := newMember(cfg, s.Platform, s.Log)
 	m.prober.UseIdentity(s.Prober)
-	m.outgoing, m.stagedProblems = s.Webhooks, s.Problems
+	m.outgoing, m.publicDNS, m.stagedProblems = s.Webhooks, s.PublicDNS, s.Problems
 	m.succession, m.predecessor = s.Succession, s.Predecessor
 	m.listenBriefly, m.relayPorts = s.ListenBriefly, relayPorts{listenTCP: s.ListenRelayTCP, listenUDP: s.ListenRelayUDP}
 	if err := m.open(ctx, io.Discard); err != nil {

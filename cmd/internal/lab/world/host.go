@@ -221,7 +221,7 @@ func (h *host) newIncarnation() *incarnation {
 	h.starts++
 	l.simulation = daemon.Simulation{
 		Platform: l.platform(), Log: log, Prober: identities(w, identityOfProbers+h.number, 1)[0], Webhooks: &w.web,
-		Succession: &inProcess{l: l}, ListenBriefly: l.listenUDP,
+		Succession: &inProcess{l: l}, ListenBriefly: l.listenUDP, PublicDNS: emptyDNS{},
 		ListenRelayTCP: func(at netip.AddrPort) (net.Listener, error) { return l.sharedTCP(at.Port()) },
 		ListenRelayUDP: func() (tcprelay.PacketConn, error) { return l.dialUDP(netip.AddrPort{}) },
 	}

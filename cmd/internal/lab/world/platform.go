@@ -51,6 +51,17 @@ func (l *incarnation) platform() *cluster.Platform {
 	}
 }
 
+// emptyDNS is a public DNS without any name. A simulated member must not ask the resolver of the real machine.
+type emptyDNS struct{}
+
+func (emptyDNS) LookupNS(_ context.Context, name string) ([]*net.NS, error) {
+	return nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
+}
+
+func (emptyDNS) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+	return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+}
+
 // usage scales the CPU time, because a member divides it by the processors of the real machine.
 func (h *host) usage() cluster.Usage {
 	if h.cores == nil {
