@@ -13,6 +13,25 @@ const (
 	maxEcho  = vl1.MaxPacket - 128 // bytes of payload
 )
 
+// lookup handles a WHOIS or a GATHER. Their answers are too large for a path that is not confirmed.
+//
+// A client sends its HELLO from all sockets, and only the copy that arrives first gets a challenge. So after a handoff, its first request
+// may come from a socket that has yet to answer one. The answers then take the confirmed path from the same IP address.
+func (w *worker) lookup(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {
+	isConfirmed := at != nil && at.Confirmed.Load()
+	if at != nil && !isConfirmed {
+		if other := s.WorkingPathFromIP(at, w.Now); other != nil {
+			defer func(budget int) { w.Budget = budget }(w.Budget) // the bytes of the request pay for the challenge
+			from, isConfirmed, w.Budget = other.Origin, true, core.Unlimited
+		}
+	}
+	if p.Verb() == vl1.VerbWhois {
+		w.whois(s, at, p, from)
+	} else if w.groups.Gather(s, p, from) && isConfirmed {
+		w.seekPhones(s.ID.Address, p)
+	}
+}
+
 // whois sends one OK for each known identity, because clients read only the first identity of an OK. It does not answer for unknown
 // addresses; the client repeats the request.
 func (w *worker) whois(s *session.Session, at *session.Path, p vl1.Packet, from session.Origin) {

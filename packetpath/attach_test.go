@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rootd/rootd/fsm"
@@ -318,6 +319,51 @@ func TestSeveralSocketsOfOneClient(t *testing.T) {
 			s.okHello(ids[i])
 		}
 	})
+}
+
+// After a handoff, a client may send its first request from another socket than the one whose HELLO has arrived first.
+func TestLookupFromAnotherSocket(t *testing.T) {
+	group := vl1.Group{Network: 0x8056c2e21c000001, MAC: [6]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, ADI: 7}
+	lookups := map[vl1.Verb]func(vl1.Packet, vl1.Address) vl1.Packet{
+		vl1.VerbWhois: func(p vl1.Packet, peer vl1.Address) vl1.Packet { return vl1.AppendWhois(p, peer) },
+		vl1.VerbMulticastGather: func(p vl1.Packet, _ vl1.Address) vl1.Packet {
+			return vl1.AppendMulticastGather(p, &vl1.Gather{Group: group, Limit: 1})
+		},
+	}
+	for _, tt := range []struct {
+		name, socket string
+		isAnswered   bool // on the confirmed path
+	}{
+		{"same address", "192.0.2.7:40001", true},
+		{"other address", "198.51.100.9:40001", false},
+	} {
+		for verb, appendLookup := range lookups {
+			t.Run(tt.name+"/"+verb.String(), func(t *testing.T) {
+				inLab(t, nil, func(l *lab) {
+					c, peer := l.client(1, "192.0.2.7:40000").attach(), l.client(2, "192.0.2.8:40000").attach()
+					peer.send(vl1.AppendMulticastLike(peer.Packet(vl1.VerbMulticastLike), group))
+					synctest.Wait()
+
+					socket := c.from(tt.socket)
+					request := appendLookup(socket.Packet(verb), peer.ID.Address)
+					id := socket.send(request)
+					if tt.isAnswered {
+						c.ok(verb, id)
+					}
+					c.silence()
+
+					time.Sleep(5 * time.Second) // for repeated challenges
+					bytes := 0
+					for b, _ := socket.datagram(); b != nil; b, _ = socket.datagram() {
+						bytes += len(b)
+					}
+					if bytes == 0 || bytes > len(request) {
+						t.Errorf("the socket has sent %d bytes and got %d, want a challenge and no more than it has sent", len(request), bytes)
+					}
+				})
+			})
+		}
+	}
 }
 
 func TestHelloLimits(t *testing.T) {

@@ -334,16 +334,12 @@ func (w *worker) verb(s *session.Session, at *session.Path, p vl1.Packet, from s
 		w.authenticHello(s, at, p, from)
 	case vl1.VerbOK:
 		w.ok(s, at, p, from)
-	case vl1.VerbWhois:
-		w.whois(s, at, p, from)
+	case vl1.VerbWhois, vl1.VerbMulticastGather:
+		w.lookup(s, at, p, from)
 	case vl1.VerbEcho:
 		w.echo(s, at, p, from)
 	case vl1.VerbMulticastLike:
 		w.groups.Like(s.ID.Address, p)
-	case vl1.VerbMulticastGather:
-		if w.groups.Gather(s, p, from) && at != nil && at.Confirmed.Load() {
-			w.seekPhones(s.ID.Address, p)
-		}
 	case vl1.VerbNetworkConfigRequest:
 		w.networkConfig(s, p, from)
 	case vl1.VerbUserMessage:

@@ -46,6 +46,16 @@ func (s *Session) WorkingPath(now int64) *Path {
 	return at
 }
 
+// WorkingPathFromIP returns the path for relays in the family of at, if that answers and has the IP address of at. It returns nil
+// otherwise, and if one of the two is a TCP connection.
+func (s *Session) WorkingPathFromIP(at *Path, now int64) *Path {
+	best := Live(s.BestFor(at.Addr.Addr()), now)
+	if best == nil || !best.Confirmed.Load() || best.Unanswered() || best.Addr.Addr() != at.Addr.Addr() || best.TCP || at.TCP {
+		return nil
+	}
+	return best
+}
+
 // LatestFrom returns the path from an endpoint that has the latest packet, or nil. Each port of this member is a path.
 func (s *Session) LatestFrom(ep netip.AddrPort) (latest *Path) {
 	s.mu.Lock()
