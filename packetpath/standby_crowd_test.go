@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -244,6 +245,43 @@ func TestACrowdGetsKnocksFirst(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond)
 		if redirects := l.nodes[1].Root.Stats().Counters[packetpath.RescuePushes]; redirects != devices {
 			t.Errorf("%d of the %d devices that have not answered get a redirect", redirects, devices)
+		}
+	})
+}
+
+// A standby searches for its devices as soon as their member is silent. The log names them again, and that may wait in the queue until the
+// first search has ended.
+func TestAFailoverPinsEachDeviceOnce(t *testing.T) {
+	const devices = 60
+	var isSilent atomic.Bool
+	options := func(o *packetpath.Options) {
+		o.KeepWarm = 25 * time.Second
+		o.Silence = func(member uint16) (time.Duration, bool) { return time.Minute, member == 1 && isSilent.Load() }
+	}
+	inCluster(t, 3, options, func(l *lab) {
+		l.rescue(nil)
+		l.Apply(&fsm.Set{Key: "feature_level", Value: "7"})
+		l.Apply(&fsm.Set{Key: "rescue_rate", Value: "10"})
+		var crowd []*probedClient
+		for i := range devices {
+			c := l.syntheticClient(i, fmt.Sprintf("10.50.%d.1:40000", i))
+			c.hello(nil)
+			crowd = append(crowd, &probedClient{client: c})
+		}
+		liveTogether(45*time.Second, crowd...)
+
+		l.nodes[0].Stop()
+		isSilent.Store(true)
+		time.Sleep(10 * time.Second) // all get offers, and answer only after the log has the failure
+		l.lose(1)
+		time.Sleep(200 * time.Millisecond)
+		liveTogether(time.Minute, crowd...)
+
+		if pins := l.sum(packetpath.RescuePins); pins != devices*fsm.RescuePins {
+			t.Errorf("%d devices got %d pins, want %d each", devices, pins, fsm.RescuePins)
+		}
+		if report := l.rescues(); report.Peers != devices || report.Arrived != devices {
+			t.Errorf("the report is %+v, want %d devices that have all arrived", report, devices)
 		}
 	})
 }

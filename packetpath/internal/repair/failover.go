@@ -57,8 +57,26 @@ type failure struct {
 	isLogged, isOver atomic.Bool                // see [recovery.Whereabouts]
 	successors       atomic.Pointer[successors] // after a restore; otherwise nil
 
+	// pinned has the devices that got their pins while a task from the log may still wait for them. A second search would find no room for
+	// further pins, and reset the device twice. Only the [Loop] uses it.
+	pinned map[vl1.Address]bool
+
 	mu     sync.Mutex // guards report
 	report FailoverReport
+}
+
+func (f *failure) notePinned(device vl1.Address) {
+	if f.pinned == nil {
+		f.pinned = map[vl1.Address]bool{}
+	}
+	f.pinned[device] = true
+}
+
+// takePinned reports whether a device is in pinned, and removes it.
+func (f *failure) takePinned(device vl1.Address) bool {
+	isPinned := f.pinned[device]
+	delete(f.pinned, device)
+	return isPinned
 }
 
 // count changes the report, and returns it.

@@ -36,13 +36,19 @@ type stranded struct {
 	pushes   int   // in a row
 }
 
-// admitStranded begins the search for a device, unless it runs for the same failure.
+// admitStranded begins the search for a device, unless one for the same failure runs, or has brought the device here.
 func (l *Loop) admitStranded(d *device, t task) recovery.Event {
 	if t.Kind == recovery.CallTurn {
 		d.waitsIn = recovery.Prompt
 		return t.Event
 	}
 	isCounted := t.isCounted
+	if t.of.takePinned(d.address) && d.of != t.of {
+		if isCounted {
+			t.of.count(func(r *FailoverReport) { r.Peers-- })
+		}
+		return recovery.Event{}
+	}
 	if d.of == t.of {
 		if isCounted && d.isCounted {
 			t.of.count(func(r *FailoverReport) { r.Peers-- })
@@ -150,6 +156,9 @@ func (l *Loop) carryOutSearch(d *device, o *recovery.Orders) {
 	orders := o.Search
 	if d.IsStranded() {
 		l.call(d, orders)
+	}
+	if orders&recovery.FirstPin != 0 && !d.isCounted {
+		d.of.notePinned(d.address)
 	}
 	l.countEnd(d, orders)
 	if orders&recovery.Arrived != 0 && d.s != nil && d.of.member != 0 {
