@@ -243,7 +243,7 @@ func (r crowdRun) measure(ctx context.Context) error {
 	return nil
 }
 
-// kill kills a member, and watches until its devices are served again.
+// kill kills a member, and watches until all devices are served again.
 func (r crowdRun) kill(ctx context.Context) error {
 	before := r.swarm.Status()
 	victim, err := r.victim(ctx, before.Clients)
@@ -258,24 +258,41 @@ func (r crowdRun) kill(ctx context.Context) error {
 	if err := r.swarm.Fail([]netip.AddrPort{victim.UDP}, func() error { victim.Kill(); return nil }); err != nil {
 		return err
 	}
+	recovery, after, err := r.watchRecovery(ctx)
+	if err != nil {
+		return err
+	}
+	r.result.Cluster.Recovery, r.result.Unserved = recovery, after.Unserved
+	r.result.Cluster.Resets = after.Resets - before.Resets
+	r.result.Overload = cmp.Or(r.result.Overload, swarm.Overload(after.Lag, after.Overflowed-before.Overflowed))
+	epochs, err := r.epochsOfSurvivors(ctx, victim)
+	r.result.Cluster.EndedEpochs = epochs - epochsBefore
+	return errors.Join(err, r.refuseLateMesh())
+}
+
+// watchRecovery waits until every device has a live path, or until -watch has passed. The status has the longest lag of that time.
+func (r crowdRun) watchRecovery(ctx context.Context) (*swarm.Recovery, swarm.Status, error) {
+	var lag time.Duration
 	for second := 1; wait.For(ctx, time.Second); second++ {
 		recovery := r.swarm.Recovery()
 		if second%reportEvery == 0 {
 			r.report("%d devices wait after %.0f s", recovery.Waiting, recovery.Watched)
 		}
 		// The survivors may lose their own devices. That shows only when their paths have been silent for long enough.
-		isOver := recovery.Waiting == 0 && recovery.Watched > (pathAlive+tickEvery).Seconds()
-		if isOver || recovery.Watched >= r.c.watch.Seconds() {
-			after := r.swarm.Status()
-			r.result.Cluster.Recovery, r.result.Unserved = recovery, after.Unserved
-			r.result.Cluster.Resets = after.Resets - before.Resets
-			r.result.Overload = cmp.Or(r.result.Overload, swarm.Overload(after.Lag, after.Overflowed-before.Overflowed))
-			epochs, err := r.epochsOfSurvivors(ctx, victim)
-			r.result.Cluster.EndedEpochs = epochs - epochsBefore
-			return errors.Join(err, r.refuseLateMesh())
+		mayBeOver := recovery.Waiting == 0 && recovery.Watched > (pathAlive+tickEvery).Seconds()
+		isTimeUp := recovery.Watched >= r.c.watch.Seconds()
+		if !mayBeOver && !isTimeUp {
+			continue
 		}
+		status := r.swarm.Status()
+		lag = max(lag, status.Lag)
+		if status.Unserved == 0 || isTimeUp {
+			status.Lag = lag
+			return recovery, status, nil
+		}
+		r.report("%d devices have no live path after %.0f s", status.Unserved, recovery.Watched)
 	}
-	return ctx.Err()
+	return nil, swarm.Status{}, ctx.Err()
 }
 
 // epochsOfSurvivors returns the sum of the epochs of all members but one.
