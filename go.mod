@@ -11,7 +11,7 @@ require (
 	github.com/KimMachineGun/automemlimit v1.0.2
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/caddyserver/certmagic v0.26.1
-	github.com/chromedp/cdproto v0.162.8
+	github.com/chromedp/cdproto v0.162.11
 	github.com/chromedp/chromedp v0.25.3
 	github.com/cilium/ebpf v0.22.0
 	github.com/coreos/go-oidc/v3 v3.22.0
