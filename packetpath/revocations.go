@@ -19,12 +19,16 @@ func (m *Messenger) AskForReceipt(controller, device vl1.Address, asked *Network
 	return m.pushOnAllPaths(controller, device, asked, vl1.VerbEcho, payload)
 }
 
-// FollowsHello reports whether the device of a request has sent a HELLO just before it, as a client does when it starts. Any goroutine
-// may call it.
-func (r *Root) FollowsHello(q *NetworkRequest) bool {
+// MayHaveStarted reports whether a device has just sent a HELLO, as a client does when it starts. agoMS is the age of that HELLO, and up
+// to a second too high. Any goroutine may call it.
+func (r *Root) MayHaveStarted(device vl1.Address) (agoMS int64, ok bool) {
 	const within = timing.Tick + 2*timing.Second // a client looks at its networks in each tick
-	s := r.shared.Sessions.Get(q.Device.Address)
-	return s != nil && r.shared.Clock()-s.Recovery.HelloMs() < within
+	s := r.shared.Sessions.Get(device)
+	if s == nil {
+		return 0, false
+	}
+	agoMS = r.shared.Clock() - s.Recovery.HelloMs()
+	return agoMS, agoMS < within
 }
 
 func (m *Messenger) pushOnAllPaths(controller, device vl1.Address, asked *NetworkRequest, verb vl1.Verb, payload []byte) bool {

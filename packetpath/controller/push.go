@@ -138,6 +138,7 @@ func (w *worker) pushConfiguration(ctx context.Context, a *attempt, state *fsm.S
 		w.askForAddresses(state, n, a.device)
 	}
 	if sent {
+		w.remindAfterPush(a.deviceKey, seen)
 		w.deliveries.sent(a, to.routes.takes, time.Now())
 	} else {
 		w.deliveries.notAttached(a, to.routes.takes, time.Now())

@@ -14,11 +14,11 @@ import (
 // Each device must hold every revocation of its network. A [ledger] records which ones it may lack, and an [outbox] sends those until
 // none is left. This file connects the two to the events of a member: requests, receipts, new revocations, and devices that arrive.
 
-// reminder is a request that was answered with a configuration, or the answer to a call.
+// reminder is a request that was answered with a configuration, or what takes its place: the answer to a call, or a push.
 type reminder struct {
 	deviceKey
 	routine bool                       // the device has not restarted since its last request to this member
-	request *packetpath.NetworkRequest // nil: the device has answered a call
+	request *packetpath.NetworkRequest // nil: there was none
 }
 
 // recipientOf names an outbox. A device reads one packet a second from each controller, for all networks together.
@@ -48,7 +48,18 @@ func (c *Controller) remind(q *packetpath.NetworkRequest, seen *device) {
 	}
 	age := c.clock.peek() - q.Time
 	isDue := q.Time == seen.issued.Load() && early < age && age < late
-	c.passReminder(reminder{deviceKey{q.Network, q.Device.Address}, isDue && !c.root.Load().FollowsHello(q), q})
+	_, mayHaveStarted := c.root.Load().MayHaveStarted(q.Device.Address)
+	c.passReminder(reminder{deviceKey{q.Network, q.Device.Address}, isDue && !mayHaveStarted, q})
+}
+
+// remindAfterPush covers a client that has restarted, and whose request was lost. The push keeps it from asking again for a minute.
+func (c *Controller) remindAfterPush(k deviceKey, seen *device) {
+	if !c.anyShutOut.Load() {
+		return
+	}
+	if agoMS, ok := c.root.Load().MayHaveStarted(k.device); ok && c.steady()-seen.asked.Load() > agoMS {
+		c.passReminder(reminder{deviceKey: k})
+	}
 }
 
 // passReminder passes a reminder to the follower.

@@ -47,6 +47,36 @@ func TestBlockedDevicesStayOut(t *testing.T) {
 	}
 }
 
+// TestPushReplacesTheRequestOfARestartedDevice: a client restarts, and its request is lost. After a push it asks no more, so only its HELLO
+// shows that it has forgotten the revocations.
+func TestPushReplacesTheRequestOfARestartedDevice(t *testing.T) {
+	inLAN(t, 1, func(l *lan) {
+		all := l.joinMany(2)
+		in, out := all[0], all[1]
+		l.changeAt(l.hosts[0], out.authorized(false))
+		lastConfigured := func() time.Time {
+			in.mu.Lock()
+			defer in.mu.Unlock()
+			return in.last
+		}
+		time.Sleep(30 * time.Second) // all copies of the revocation have been sent
+		pushed := lastConfigured()
+		l.until("the device has renewed its configuration", 2*time.Minute, func() bool { return lastConfigured().After(pushed) })
+		time.Sleep(20 * time.Second) // the copy that follows a request has been sent, and the next request is not due
+
+		in.mu.Lock()
+		in.membership.Forget()
+		in.mu.Unlock()
+		in.ask(askHello, nil)
+		time.Sleep(time.Second)
+		if !in.accepts(out) {
+			l.Fatal("the device has the revocation before the push, so the test shows nothing")
+		}
+		l.change(&fsm.Network{Set: network.NetworkMTU, To: network.Network{ID: l.id, MTU: 1400}})
+		l.until("the device refuses the blocked one again", heardFor, func() bool { return !in.accepts(out) })
+	})
+}
+
 func (b *blockTrial) run(guests int) {
 	const stay, named, mostRunning = 6, 3, 100
 	all, absent := b.joinMany(stay+named+min(guests, mostRunning)), b.addAbsent(guests-mostRunning)
