@@ -5,6 +5,7 @@ import (
 
 	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/packetpath/internal/core"
+	"github.com/rootd/rootd/packetpath/internal/limiter"
 	"github.com/rootd/rootd/packetpath/internal/session"
 	"github.com/rootd/rootd/transport/udp"
 	"github.com/rootd/rootd/transport/vl1"
@@ -86,7 +87,6 @@ func (w *worker) prefetchRelay(b []byte, m *udp.Message, lines *prefetch.Lines) 
 	r := w.root
 	lines.Add(unsafe.Pointer(r.sources.Bucket(m.Addr)))
 	if p := vl1.Packet(b); w.Limits.IntroductionInterval != 0 && !vl1.IsFragment(b) && p.Hops() == 0 {
-		set, _ := w.Pairs.Set(p.Source(), p.Dest())
-		lines.Add(unsafe.Pointer(set))
+		limiter.PrefetchPair(w.Pairs, p.Source(), p.Dest(), lines)
 	}
 }

@@ -4,7 +4,9 @@ import (
 	"hash/maphash"
 	"math/bits"
 	"sync/atomic"
+	"unsafe"
 
+	"github.com/rootd/rootd/fsm/table/prefetch"
 	"github.com/rootd/rootd/transport/vl1"
 )
 
@@ -34,7 +36,7 @@ func NewPairTable(slots int) *PairTable {
 // Due reports whether interval ms have passed since the pair was last due, and if so starts a new interval. If several goroutines call it
 // at once, only one gets true.
 func (t *PairTable) Due(a, b vl1.Address, now, interval int64) bool {
-	set, tag := t.Set(a, b)
+	set, tag := t.setOf(a, b)
 	word := uint64(tag)<<32 | uint64(uint32(now))
 	for range 4 {
 		i, old, due := set.find(tag, now, interval)
@@ -50,14 +52,14 @@ func (t *PairTable) Due(a, b vl1.Address, now, interval int64) bool {
 
 // Stale is like Due, but does not start a new interval.
 func (t *PairTable) Stale(a, b vl1.Address, now, interval int64) bool {
-	set, tag := t.Set(a, b)
+	set, tag := t.setOf(a, b)
 	_, _, due := set.find(tag, now, interval)
 	return due
 }
 
 // PutOff makes a pair that is due wait for a pause, but for no longer than the interval. It leaves any other pair as it is.
 func (t *PairTable) PutOff(a, b vl1.Address, now, interval, pause int64) {
-	set, tag := t.Set(a, b)
+	set, tag := t.setOf(a, b)
 	if i, old, due := set.find(tag, now, interval); due {
 		began := now - max(0, interval-pause)
 		set[i].CompareAndSwap(old, uint64(tag)<<32|uint64(uint32(began))) // if that fails, the pair stays due
@@ -66,7 +68,7 @@ func (t *PairTable) PutOff(a, b vl1.Address, now, interval, pause int64) {
 
 // Forget makes a pair due.
 func (t *PairTable) Forget(a, b vl1.Address) {
-	set, tag := t.Set(a, b)
+	set, tag := t.setOf(a, b)
 	for i := range set {
 		if word := set[i].Load(); uint32(word>>32) == tag {
 			set[i].CompareAndSwap(word, 0)
@@ -74,8 +76,14 @@ func (t *PairTable) Forget(a, b vl1.Address) {
 	}
 }
 
-// Set returns the set of the pair and its tag, which is never 0.
-func (t *PairTable) Set(a, b vl1.Address) (*pairSet, uint32) {
+// PrefetchPair adds the cache line of a pair to lines. It is no method, because package packetpath exports the methods of the table.
+func PrefetchPair(t *PairTable, a, b vl1.Address, lines *prefetch.Lines) {
+	set, _ := t.setOf(a, b)
+	lines.Add(unsafe.Pointer(set))
+}
+
+// setOf returns the set of the pair and its tag, which is never 0.
+func (t *PairTable) setOf(a, b vl1.Address) (*pairSet, uint32) {
 	h := maphash.Comparable(t.seed, [2]vl1.Address{min(a, b), max(a, b)})
 	return &t.sets[h>>t.shift], uint32(h) | 1
 }
