@@ -1,7 +1,6 @@
 package doctor_test
 
 import (
-	"bytes"
 	"fmt"
 	"net"
 	"net/netip"
@@ -24,17 +23,13 @@ import (
 	"github.com/rootd/rootd/transport/vl1"
 )
 
-// insideEnv is set in the copy of the test that runs in a network namespace.
-const insideEnv = "ROOTD_TEST_INSIDE_NAMESPACE"
-
 // TestBrokenNetworks breaks the path to a root in many different ways. The user's machine and the roots' machine are separate network
 // namespaces. The first finding must name the cause.
 func TestBrokenNetworks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs some seconds")
 	}
-	if os.Getenv(insideEnv) == "" {
-		inNamespace(t)
+	if !inNamespace(t) {
 		return
 	}
 	w := newWorld(t)
@@ -108,8 +103,7 @@ func TestBrokenNetworks(t *testing.T) {
 
 // TestPortTaken: another program uses the port of rootd, or that of a client.
 func TestPortTaken(t *testing.T) {
-	if os.Getenv(insideEnv) == "" {
-		inNamespace(t)
+	if !inNamespace(t) {
 		return
 	}
 	run(t, "ip link set lo up")
@@ -158,28 +152,11 @@ func TestPortTaken(t *testing.T) {
 	}
 }
 
-// inNamespace runs the current test again in a network namespace of its own. It skips the test where that cannot work.
-func inNamespace(t *testing.T) {
+// inNamespace runs the current test again in a network namespace of its own, and reports whether the caller is that copy.
+func inNamespace(t *testing.T) bool {
 	t.Helper()
 	testenv.Program(t, "ip")
-	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.parallel=32") // the cases mostly wait
-	inside.Env = append(os.Environ(), insideEnv+"=1")
-	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // become root in a new user namespace
-		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
-		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
-	}
-	var out bytes.Buffer
-	inside.Stdout, inside.Stderr = &out, &out
-	runtime.LockOSThread() // Pdeathsig fires when this thread ends, and other tests end threads
-	defer runtime.UnlockOSThread()
-	if err := inside.Start(); err != nil {
-		t.Skipf("no network namespaces here: %v", err)
-	}
-	if err := inside.Wait(); err != nil {
-		t.Errorf("in the namespace: %v\n%s", err, out.String())
-	}
+	return testenv.InNamespaces(t, syscall.CLONE_NEWNET, "-test.parallel=32") // the cases mostly wait
 }
 
 func run(t *testing.T, command string) {

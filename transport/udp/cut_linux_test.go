@@ -1,12 +1,9 @@
 package udp
 
 import (
-	"bytes"
 	"errors"
 	"net/netip"
-	"os"
 	"os/exec"
-	"runtime"
 	"syscall"
 	"testing"
 	"time"
@@ -16,43 +13,13 @@ import (
 	"github.com/rootd/rootd/scripts/testenv"
 )
 
-const (
-	insideEnv  = "ROOTD_TEST_INSIDE_NAMESPACE" // set in the copy of the test that runs in a network namespace
-	requireEnv = "ROOTD_TEST_NAMESPACES"       // set where network namespaces must be available
-)
-
 // A message larger than the path MTU still arrives, also as part of a run. Other messages are not fragmented. The test needs an interface
 // with a small MTU, so it runs in a network namespace.
 func TestCut(t *testing.T) {
-	if os.Getenv(insideEnv) != "" {
-		cutInside(t)
+	testenv.Program(t, "ip")
+	if !testenv.InNamespaces(t, syscall.CLONE_NEWNET) {
 		return
 	}
-	testenv.Program(t, "ip")
-	inside := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestCut$", "-test.v")
-	inside.Env = append(os.Environ(), insideEnv+"=1")
-	inside.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
-	if os.Geteuid() != 0 { // as root of a namespace of its own
-		inside.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
-		inside.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
-		inside.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
-	}
-	var out bytes.Buffer
-	inside.Stdout, inside.Stderr = &out, &out
-	runtime.LockOSThread() // Pdeathsig fires when this thread ends, and other tests end threads
-	defer runtime.UnlockOSThread()
-	if err := inside.Start(); err != nil {
-		if os.Getenv(requireEnv) != "" {
-			t.Fatal(err)
-		}
-		t.Skipf("no network namespaces here: %v", err)
-	}
-	if err := inside.Wait(); err != nil {
-		t.Errorf("in the namespace: %v\n%s", err, out.String())
-	}
-}
-
-func cutInside(t *testing.T) {
 	if said, err := exec.CommandContext(t.Context(), "ip", "link", "set", "lo", "mtu", "1300", "up").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, said)
 	}

@@ -27,6 +27,25 @@ import (
 // serviceUser is the ID of an account without a name, which owns the data directory.
 const serviceUser = 61234
 
+// sitesDir holds the copies of the data directory. The path of a socket must be short, so it is not the test's directory.
+const sitesDir = "/dev/shm"
+
+// inPrivateSites runs the current test again with a [sitesDir] that no other program sees, and reports whether the caller is to go on.
+// Programs such as backups and find walk through the whole machine, and inotify does not say who has read a folder.
+func inPrivateSites(t *testing.T) bool {
+	t.Helper()
+	if os.Geteuid() != 0 || testenv.TryNamespaces(t.Context(), unix.CLONE_NEWNS) != nil {
+		return true
+	}
+	if !testenv.InNamespaces(t, unix.CLONE_NEWNS, fmt.Sprint("-test.short=", testing.Short())) {
+		return false
+	}
+	if err := unix.Mount("tmpfs", sitesDir, "tmpfs", 0, ""); err != nil {
+		t.Fatal(err)
+	}
+	return true
+}
+
 // linkLab runs commands as root in copies of a data directory, in which the service has replaced files by links.
 type linkLab struct {
 	*realCluster
@@ -88,8 +107,7 @@ type site struct {
 
 // newSite copies the template. Only root can reach the copy, as with a volume of a container.
 func (l *linkLab) newSite() *site {
-	// The path of a socket must be short. Jobs of the system walk through /tmp, and inotify does not say who has read a folder.
-	top, err := os.MkdirTemp("/dev/shm", "links") //nolint:usetesting // see above
+	top, err := os.MkdirTemp(sitesDir, "links") //nolint:usetesting // see sitesDir
 	l.check(err)
 	s := &site{linkLab: l, top: top, data: top + "/data", outside: top + "/outside"}
 	l.check(exec.CommandContext(l.Ctx, "cp", "-a", l.template, s.data).Run(), os.Mkdir(s.outside, 0o700))
@@ -264,6 +282,9 @@ func TestRootInTheDirectoryOfTheService(t *testing.T) {
 // TestRootFollowsNoLink replaces each file and folder by a symbolic link, and then by a hard one. Nothing outside changes or is read.
 func TestRootFollowsNoLink(t *testing.T) {
 	t.Parallel()
+	if !inPrivateSites(t) {
+		return
+	}
 	l := newLinkLab(t)
 	names := l.names
 	if testing.Short() {
@@ -305,6 +326,9 @@ func TestNoCommandFollowsALink(t *testing.T) {
 		t.Skip("starts many processes")
 	}
 	t.Parallel()
+	if !inPrivateSites(t) {
+		return
+	}
 	l := newLinkLab(t)
 	commands := allCommands(newRoot(&env{getenv: func(string) string { return "" }}))
 	// With the files that every command checks first in place, commands get further.
