@@ -295,6 +295,21 @@ func (r crowdRun) watchRecovery(ctx context.Context) (*swarm.Recovery, swarm.Sta
 	return nil, swarm.Status{}, ctx.Err()
 }
 
+// judgeFailovers returns an error if the first cluster among the subjects has left devices out after a kill. That is this build.
+func judgeFailovers(results []*mixResult, subjects []subject) error {
+	own := slices.IndexFunc(subjects, func(s subject) bool { return s.members > 1 })
+	var errs []error
+	for _, r := range results {
+		if r.Cluster == nil || r.Cluster.Recovery == nil || r.Server != subjects[own].name {
+			continue
+		}
+		if out := max(r.Cluster.Recovery.Waiting, r.Unserved); out > 0 {
+			errs = append(errs, fmt.Errorf("%s: %d devices were not served %.0f s after the kill", r.Mix, out, r.Cluster.Recovery.Watched))
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // epochsOfSurvivors returns the sum of the epochs of all members but one.
 func (r crowdRun) epochsOfSurvivors(ctx context.Context, victim *procs.Member) (sum int, err error) {
 	survivor := r.members[slices.IndexFunc(r.members, func(m *procs.Member) bool { return m != victim })]

@@ -137,7 +137,7 @@ func (c *config) runMix(ctx context.Context, stdout, stderr io.Writer) error {
 	if c.arrivals != nil {
 		err = errors.Join(err, judgeArrivals(results, subjects[0].name))
 	}
-	return err
+	return errors.Join(err, judgeFailovers(results, subjects))
 }
 
 func (c *config) printMixes(stdout io.Writer, results []*mixResult) error {
