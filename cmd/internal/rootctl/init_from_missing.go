@@ -85,17 +85,19 @@ func (e *env) chooseRestoredProgram(ctx context.Context, o *initOptions, out *re
 			return err
 		}
 	}
-	if ran := newerVersion(state, o.from.program.Version); ran != "" {
+	if ran := newerVersion(state, o.from.program.Program); ran != "" {
 		const format = "the program: the cluster ran rootd %s, and this machine starts %s: rootctl upgrade FILE"
 		out.Missing = append(out.Missing, fmt.Sprintf(format, ran, o.from.program.Version))
 	}
 	return nil
 }
 
-// newerVersion returns the version of a member that is not known to be as old as own, or "".
-func newerVersion(s *fsm.State, own string) string {
+// newerVersion returns the version of a member that is not known to be as old as own, or "". The members are those of the last full
+// backup, which may be from before an upgrade.
+func newerVersion(s *fsm.State, own program.Program) string {
 	for _, m := range s.Members {
-		if m.Version != "" && m.Version != own && (program.Program{Version: m.Version}).Compare(program.Program{Version: own}) >= 0 {
+		ran := program.Program{Version: m.Version, Feature: int(m.Feature)}
+		if ran.Version != "" && ran.Version != own.Version && ran.Compare(own) >= 0 {
 			return m.Version
 		}
 	}

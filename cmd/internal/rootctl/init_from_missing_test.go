@@ -39,3 +39,22 @@ func TestRestoreNamesWhatIsMissing(t *testing.T) {
 		}
 	}
 }
+
+func TestNewerVersion(t *testing.T) {
+	own := program.Program{Version: "0.4.0", Feature: 8}
+	for name, c := range map[string]struct {
+		member fsm.Member
+		want   string
+	}{
+		"the same version":                  {fsm.Member{Version: "0.4.0", Feature: 8}, ""},
+		"an older version":                  {fsm.Member{Version: "0.3.9", Feature: 8}, ""},
+		"a newer version":                   {fsm.Member{Version: "0.4.1", Feature: 8}, "0.4.1"},
+		"a commit of a lower feature level": {fsm.Member{Version: "662dd070", Feature: 7}, ""},
+		"a commit that may be newer":        {fsm.Member{Version: "abcdef01", Feature: 8}, "abcdef01"},
+		"a member that has not yet started": {fsm.Member{}, ""},
+	} {
+		if got := newerVersion(&fsm.State{Members: []fsm.Member{c.member}}, own); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
