@@ -24,6 +24,9 @@ const (
 	// probeEvery is the time in which a member probes the public endpoints of every other one. While all answer, it probes only two in
 	// that time.
 	probeEvery = 15 * time.Second
+	// firstProbeTries is how often the first probe of a member must fail. That member must check the identity of this process's prober,
+	// which has a low priority on a busy machine.
+	firstProbeTries = 3
 	// missedByLink is the silence from which the link has missed something of a member.
 	missedByLink = 1200 * time.Millisecond
 )
@@ -171,9 +174,27 @@ func (h *health) probeOthers(ctx context.Context) error {
 	}
 }
 
+// probe records which endpoints of a member answer.
 func (h *health) probe(ctx context.Context, o *fsm.Member) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
+	h.mu.Lock()
+	_, isKnown := h.probes[o.ID]
+	h.mu.Unlock()
+	for try := 1; ; try++ {
+		p := h.probeOnce(ctx, o)
+		if ctx.Err() != nil || !h.saysAnything(p) {
+			return
+		}
+		if isKnown || p.Answered != 0 || try == firstProbeTries {
+			h.mu.Lock()
+			h.probes[o.ID] = p
+			h.mu.Unlock()
+			return
+		}
+	}
+}
+
+// probeOnce sets no time limit. The first probe of a process must generate an identity, and a slow machine needs many seconds for that.
+func (h *health) probeOnce(ctx context.Context, o *fsm.Member) fsm.Probe {
 	p := fsm.Probe{Member: o.ID}
 	me, isMember := h.view.State().Member(h.id)
 	for _, found := range h.prober.probe(ctx, h.root, h.prober.routed(o.Endpoints)) {
@@ -189,12 +210,7 @@ func (h *health) probe(ctx context.Context, o *fsm.Member) {
 			}
 		}
 	}
-	if !h.saysAnything(p) {
-		return
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.probes[o.ID] = p
+	return p
 }
 
 // saysAnything reports whether a probe tells something about the endpoints of a member. If the link misses that member, too, the cause

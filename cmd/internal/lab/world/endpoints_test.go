@@ -260,6 +260,27 @@ func TestLateAnswersCloseNoPort(t *testing.T) {
 	}
 }
 
+// TestSlowFirstAnswerClosesNoPort: each process probes with a new identity, and a busy member needs seconds to check it.
+func TestSlowFirstAnswerClosesNoPort(t *testing.T) {
+	inWorld(t, 1, 2, nil, func(w *world) {
+		busy, restarted := w.hosts[0], w.hosts[1]
+		time.Sleep(time.Minute)
+		restarted.kill()
+		checked := time.Now().Add(6 * time.Second)
+		w.setFirewall(func(_, to netip.AddrPort, _ bool) bool {
+			return time.Now().Before(checked) && slices.Contains(busy.endpoints(), to)
+		})
+		restarted.start()
+		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(250 * time.Millisecond) {
+			state := busy.running().Cluster.View().State() // there is not always a leader
+			m, _ := state.Member(busy.running().Cluster.ID())
+			if unreached := cluster.Unreached(state, m); len(unreached) > 0 {
+				w.Fatalf("the log says that devices cannot reach %v", unreached)
+			}
+		}
+	})
+}
+
 func TestClosedPortsDrainNotAllMembers(t *testing.T) {
 	withClients(t, 2, []uint16{clientPort}, func(f *twoRoots) {
 		f.setFirewall(func(_, to netip.AddrPort, _ bool) bool { return f.owner(to) != nil })
